@@ -125,6 +125,7 @@ impl TransferDraft {
         view: Vec<u8>,
         origin: Option<LoggedLeaf>,
     ) -> Result<(), DraftError> {
+        // Leave out the metadata about what the object was derived or imported from.
         share.parents = None;
         share.origin_proof = None;
         let share_bytes = share.to_bytes();
@@ -141,16 +142,20 @@ impl TransferDraft {
             return Err(DraftError::Full);
         }
 
-        // The item is what the sender logs. Its digest covers both metadata and content.
+        // The item is the file's entry for this object, which the sender records in its log. Its digest lets the
+        // receiver verify both metadata and content.
         let digest = view_digest(&share_bytes, &view);
         let item = ObjectItem::new(&share, digest, origin.as_ref().map(LoggedLeaf::to_parent_ref));
 
-        // One invalid share would make the receiver reject the whole file.
+        // Check that our metadata, and the original publisher's, describe this object. One mismatch would make the
+        // receiver reject the whole file.
         check_share(&share_bytes, &item)?;
         if let Some(origin) = &origin {
             check_share(&origin.opening.share, &item)?;
         }
 
+        // All checks have passed, so change the draft. Note the original publisher's log, from which the file will
+        // need a proof.
         self.bytes += (view.len() + share_bytes.len() + origin_len + OBJECT_OVERHEAD_BYTES) as u64;
         self.origin_logs.extend(origin.as_ref().map(|origin| origin.log));
         self.items.push(TransferItem::Object(item));
@@ -357,8 +362,10 @@ impl ClosedTransfer {
         Ok(())
     }
 
-    /// Encodes the Merkle proofs with which the receiver checks that this file's `records` are in the sender's log.
-    /// Also returns each object's encoded `ObjectPreamble`, which precedes its content.
+    /// Encodes the evidence that makes a transfer file, which carries objects to another consortium, verifiable
+    /// offline: Merkle proofs that its `records` are in the sender's append-only log. `logs` has our copies of the
+    /// logs to prove from. Also returns each object's encoded `ObjectPreamble`, the metadata that precedes its
+    /// content.
     fn encode_proofs(
         &self,
         records: &[LoggedLeaf],
@@ -371,7 +378,8 @@ impl ClosedTransfer {
             return Err(DraftError::Records);
         }
 
-        // The receiver gets checkpoints only of the logs that have a leaf in this file.
+        // Keep only the logs that this file refers to: the sender's, and those of the objects' original publishers.
+        // Proofs are made for the size in each log's checkpoint, its signed size and root.
         let mut trees = BTreeMap::new();
         for state in logs {
             if self.origin_logs.contains(&state.log) || records.iter().any(|record| record.log == state.log) {
@@ -380,7 +388,7 @@ impl ClosedTransfer {
             }
         }
 
-        // Prove each log consistent, and each record included in its log.
+        // Prove that each log has only grown since its earlier sizes, and that each record is in its log.
         let mut proofs = FileProofs { logs: Vec::new(), records: Vec::new() };
         for (state, size) in trees.values() {
             proofs.logs.push(build_log_proof(state, *size)?);

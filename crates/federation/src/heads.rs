@@ -58,9 +58,10 @@ impl PartnerLogHeads {
         self.0.retain(|head| head.log != *log);
     }
 
-    /// Checks a new checkpoint (the signed size and Merkle root) of a partner's log against the known one, and
-    /// keeps the larger. `earlier` proves the log's roots at earlier sizes; after a lost file, the known size may
-    /// not be among them.
+    /// Checks that a partner hub has not rewritten its append-only log between two files that it sent. Compares the
+    /// new checkpoint (the log's signed size and Merkle root) with the known one, and keeps the larger. `earlier`
+    /// proves the log's roots at earlier sizes. After a lost file, the known size may not be among them, and the
+    /// roots are then not compared.
     pub(crate) fn verify_and_advance_head(
         &mut self,
         signed: &PartnerCheckpoint<'_>,
@@ -77,13 +78,15 @@ impl PartnerLogHeads {
             return Ok(());
         };
 
-        // Checked first: a thief of retired keys must not be able to stop the import.
+        // Signing keys that have been replaced may not extend the log. Check this first: a fork stops the import,
+        // and a thief of old keys must not be able to cause that.
         let has_retired_keys = !LogKeyPeriod::may_extend(&signed.log.keys, known.time, new.time);
         if has_retired_keys && new.size > known.size {
             return Err(DamagedFileError::RetiredKeys(log).into());
         }
 
-        // A second root for the size that we know proves a fork, if current keys signed it.
+        // A second root for the size that we know proves a fork (two histories of one log), if current keys signed
+        // it.
         let contradicts_known = roots.iter().any(|(size, root)| *size == known.size && *root != known.root);
         if contradicts_known {
             if has_retired_keys {
@@ -92,6 +95,7 @@ impl PartnerLogHeads {
             return Err(FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size });
         }
 
+        // Only move forward: to a larger log, or to a later signature of the same size.
         if (new.size, new.time) > (known.size, known.time) {
             *known = new;
         }

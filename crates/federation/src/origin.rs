@@ -117,30 +117,32 @@ impl OriginProof {
     }
 }
 
-/// Establishes which hub an imported object comes from.
-///
-/// Verifies that the log entry `included` is covered by that hub's checkpoint `signed`, and names the object whose
-/// metadata is `share`. The caller has verified the checkpoint's signatures.
+/// Establishes which hub first published an object that we import from another consortium, without taking the
+/// sender's word for it. Verifies that the entry `included` is in that hub's log, whose signed state is `signed`,
+/// and that it names the object whose metadata is `share`. If the entry covers a whole transfer file, `item` is the
+/// object's place in it. The caller has verified the signatures on `signed`.
 pub(crate) fn verify_origin(
     share: &PublishShare,
     signed: &PartnerCheckpoint<'_>,
     included: &LeafWithProof,
     item: Option<&ProvenItem>,
 ) -> Result<VerifiedOrigin, OriginError> {
+    // Verify the Merkle proof, which yields the record that the hub logged.
     let logged_share = signed.verify_share(included)?;
     let logged = &included.logged;
 
     let mut sent_to = None;
     let mut imported_from = None;
     let names_object = match (item, logged.leaf.kind) {
-        // The sender forwarded the object, and shows the origin's PUBLISH record.
+        // The sender forwarded the object, and shows the record with which the original hub published it.
         (None, LeafKind::Publish | LeafKind::Private) => {
             let published = PublishShare::from_bytes(logged_share)?;
             imported_from = OriginProof::from_share(&published)?.map(|proof| proof.consortium);
-            // `describes` does not compare the digest of the view.
+            // The zeros stand in for the content digest, which `describes` does not compare.
             ObjectItem::new(&published, [0; 32], None).describes(share)
         }
-        // The sender is the origin, and shows an item of its Transfer record.
+        // The sender published the object itself, and shows its record of the transfer. The item must be in that
+        // record, and name no other origin.
         (Some(item), LeafKind::Private) => {
             let record = TransferShare::decode(logged_share)?;
             sent_to = Some(record.receiver);
@@ -155,6 +157,7 @@ pub(crate) fn verify_origin(
         return Err(OriginError::OtherObject);
     }
 
+    // The proof holds, so the log's owner is the origin.
     Ok(VerifiedOrigin {
         consortium: signed.consortium,
         hub: signed.hub.id,

@@ -141,38 +141,46 @@ pub fn verify(file: impl Read, key: &ReceiverKeyPair, context: &ImportContext<'_
     verify_plaintext(DecryptingReader::open(file, key)?, &key.receiver, context)
 }
 
-/// Verifies the decrypted content of a transfer file against its sender's log. Returns nothing of it unless all of
-/// it is valid.
+/// Verifies a decrypted transfer file, in which a hub of another consortium sends us objects and withdrawals.
+/// Everything in it must be proven to be in the sender's signed, append-only log. Returns the content, with the
+/// updated knowledge of the partner for the caller to store, but nothing unless the whole file is valid.
 pub fn verify_plaintext(
     plaintext: impl Read,
     receiver: &ReceivingHub,
     context: &ImportContext<'_>,
 ) -> Result<Transfer, FileError> {
+    // The file starts with its table of contents (the manifest) and the Merkle proofs. Check their size limits
+    // first.
     let mut parts = PartReader(plaintext);
     let (manifest, digest) = read_manifest(&mut parts, context.partner)?;
     let proofs: FileProofs = parts.read_item("the list of proofs", PROOFS_BYTES_MAX)?;
     check_counts(&manifest, &proofs)?;
 
-    // The file may bring the roster versions whose keys are needed to verify it.
+    // Next come updates to the partner's roster, its signed list of hubs and keys, which we may need to verify the
+    // rest.
     let (chain, chain_changed) = read_rosters(&mut parts, &manifest, context)?;
     let roster = chain.effective();
     let missing_roster = (manifest.roster > roster.version()).then_some(manifest.roster);
 
-    // The sender must have logged exactly this manifest, for this receiver.
+    // Verify the checkpoints, the logs' signed sizes and roots. The sender must have logged exactly this manifest,
+    // for this receiver.
     let checkpoints = FileCheckpoints::verify(&proofs, &roster, missing_roster, context.verifier)?;
     let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &checkpoints)?;
     check_sender_and_receiver(sender, &share, receiver, &chain, context.partner)?;
 
-    // Detect forks: each checkpoint must agree with the one from earlier files.
+    // Detect a rewritten log: each checkpoint must agree with the one from earlier files.
     let heads = advance_heads(context.heads, &proofs, &checkpoints)?;
 
-    // The objects follow in the order in which the records list them.
+    // Read and verify the objects, in the order in which the log records list them.
     let has_expired = roster.validity(context.now) == RosterValidity::Expired;
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
         objects.extend(read_items(&mut parts, tree.prove(audit.items), record, &checkpoints, &mut withdrawals)?);
     }
+
+    // An authentic object may still not be imported, for example if its label is too strict. Flag it without
+    // failing the file.
     for object in &mut objects {
         object.barred = import_denial_reason(object, has_expired, context);
     }
@@ -340,16 +348,18 @@ impl<'r> FileCheckpoints<'r> {
     }
 }
 
-/// Checks that the sender has logged this transfer file: one log must have a record for each part of the manifest.
-///
-/// Returns the hub that owns the log, the content of the first record, and the Merkle tree of each part's items.
+/// Checks that the sender has committed to this transfer file in its signed log. The file's table of contents
+/// (`manifest`, with the hash `digest`) is divided into parts, and one log must have a record for each. Returns the
+/// hub that owns the log, which is thus the sender, the content of the first record, and the Merkle tree of each
+/// part's items.
 fn check_records<'r>(
     proofs: &FileProofs,
     manifest: &Manifest,
     digest: &[u8; 32],
     checkpoints: &FileCheckpoints<'r>,
 ) -> Result<(&'r HubEntry, TransferShare, Vec<ItemTree>), DamagedFileError> {
-    // The first record says which manifest was logged, and in how many parts.
+    // `verify_share` proves that a record is in the log, and returns its content. The first says which manifest was
+    // logged, and in how many parts.
     let first_record = proofs.records.first().ok_or(DamagedFileError::Missing("the Transfer record"))?;
     let (checkpoint, _) = checkpoints.get(&first_record.logged.log)?;
     let first = TransferShare::decode(checkpoint.verify_share(first_record)?)?;
@@ -359,7 +369,8 @@ fn check_records<'r>(
         return Err(DamagedFileError::NotLogged("the manifest"));
     }
 
-    // Every record must equal the first, except for its part number and the root of its items.
+    // Every record must equal the first, except for its part number and the Merkle root of its items. Recomputing
+    // that root from the manifest shows that no item was added, changed or dropped.
     let mut trees = Vec::with_capacity(parts);
     for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
         let share = TransferShare::decode(checkpoint.verify_share(record)?)?;
@@ -405,7 +416,9 @@ fn is_authorised_sender(sender: &HubEntry, chain: &RosterChain, partner: &Partne
     is_member && is_named
 }
 
-/// Reads the next object, and verifies that it is the one that the sender logged as `item`, and who its origin is.
+/// Reads the next object from a transfer file that another consortium has sent. Verifies that it is the one that
+/// the sender logged as `item`, and which hub first published it (its origin). `record` is the sender's log entry
+/// for this part of the file, and `proven` shows that `item` belongs to it.
 fn read_and_verify_object(
     parts: &mut PartReader<impl Read>,
     item: &ObjectItem,
@@ -413,11 +426,13 @@ fn read_and_verify_object(
     proven: &ProvenItem,
     checkpoints: &FileCheckpoints<'_>,
 ) -> Result<TransferredObject, FileError> {
+    // Both the metadata (`share`) and the content (`view`) must match the logged digest.
     let preamble: ObjectPreamble = parts.read_item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
     let view = parts.read_bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
     let share = verify_logged_object(&preamble, &view, item)?;
 
-    // A forwarded object brings its origin's leaf. For the sender's own, the Transfer record is the evidence.
+    // Choose the evidence of origin. A forwarded object brings an entry of its publisher's log. For the sender's
+    // own, the record of this transfer serves.
     let (included, origin_item) = match preamble.origin {
         Some(origin) => (origin, None),
         None => (record.clone(), Some(proven.clone())),
@@ -425,7 +440,7 @@ fn read_and_verify_object(
     let origin_len = included.logged.opening.share.len() as u64;
     FileError::check_limit("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
 
-    // Establish the origin from its log's checkpoint.
+    // Verify that entry against the signed state (checkpoint) of its log.
     let (checkpoint, note) = checkpoints.get(&included.logged.log)?;
     let origin = verify_origin(&share, checkpoint, &included, origin_item.as_ref())
         .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
@@ -435,6 +450,8 @@ fn read_and_verify_object(
         view,
         origin,
         record: record.logged.to_parent_ref(),
+
+        // Whether the object may be imported is decided later.
         barred: None,
         included,
         note: Arc::clone(note),

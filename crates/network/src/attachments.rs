@@ -89,7 +89,9 @@ impl NetworkHandle {
         self.open_stream(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
     }
 
-    /// Serves attachments until the future is dropped, which ends every stream. Returns at once if a server is already running.
+    /// Lets other hubs download attachments (large files) from `source`: accepts their streams, and serves each in
+    /// its own task. Runs until the future is dropped, which ends every stream. Returns at once if a server is
+    /// already running.
     pub async fn serve_attachments(&self, source: Arc<dyn AttachmentSource>) {
         let Ok(mut incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
@@ -99,13 +101,15 @@ impl NetworkHandle {
             // Reap finished tasks, so that the set does not grow.
             while running.try_join_next().is_some() {}
 
-            // A stream that is skipped here is dropped, which resets it.
+            // Serve only hubs with full access (not a suspended one, for example) and within their rate limit. A
+            // stream that is skipped here is dropped, which resets it.
             let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
             if !self.rate_limits.try_consume(hub, RateLimitedResource::Streams, 1) {
                 continue;
             }
 
-            // Each hub has its own slots, so that a slow one cannot block the others.
+            // Each hub may have only a few streams at once, so that a slow one cannot block the others. Without a
+            // free slot, `serve_stream` answers "busy".
             let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
             let slot = hub_slots.clone().try_acquire_owned().ok();
 
@@ -161,8 +165,9 @@ async fn serve_requests(
     }
 }
 
-/// Reads a hub's next request for pieces of an attachment, and returns one unstarted future for each piece. If the
-/// peer has finished or the request is refused, returns a future that ends the stream instead.
+/// Reads a hub's next request for pieces of an attachment (a large file): a range of its chunks, or the list of
+/// their digests. Returns one unstarted future for each piece, in the order in which to send them. If the peer has
+/// finished or the request is refused, returns a single future that ends the stream instead.
 async fn read_next_request(
     source: &Arc<dyn AttachmentSource>,
     limits: &RateLimits,
@@ -171,10 +176,13 @@ async fn read_next_request(
 ) -> Vec<BoxFuture<'static, PieceOrEnd>> {
     let payload = match frame::read(reader).await {
         Ok(Frame::Data(payload)) => payload,
+
+        // The peer has no more requests, so end our side too.
         Ok(Frame::End | Frame::Refused(_)) => return build_final_response(Ok(Frame::End)),
         Err(error) => return build_final_response(Err(error)),
     };
 
+    // Refuse a request that is malformed, asks for no chunks or too many, or exceeds the hub's rate limit.
     let Ok(request) = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX) else {
         return build_final_response(Ok(Frame::Refused(RequestRejection::Invalid)));
     };

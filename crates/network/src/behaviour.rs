@@ -58,8 +58,9 @@ pub(crate) struct Full {
 }
 
 impl Behaviour {
-    /// Sets up all protocols. `sessions` and `membership` decide which connections get more than roster sync and
-    /// ping.
+    /// Sets up the libp2p protocols that run on connections between hubs. Every connection gets ping, and the
+    /// exchange of rosters (the signed member list). Only a full session also gets the protocols that carry data;
+    /// `sessions` and `membership` decide which connections those are.
     pub(crate) fn new(
         consortium: &ConsortiumId,
         sessions: CompletedHellos,
@@ -69,7 +70,8 @@ impl Behaviour {
             .with_request_timeout(REQUEST_TIMEOUT)
             .with_max_concurrent_streams(STREAMS_PER_PEER_MAX);
 
-        // These carry intelligence, so a limited session (a suspended hub, for example) must not reach them.
+        // Announcements, log requests and data streams. A limited session (a suspended hub's, for example) must not
+        // reach these. Each codec takes the size limits of a request and of a response.
         let gossip = gossip::build_behaviour(consortium)?;
         let log = request_response::Behaviour::with_codec(
             CborCodec::new(LOG_REQUEST_BYTES_MAX, FRAME_BYTES_MAX),
@@ -87,6 +89,8 @@ impl Behaviour {
 
         Ok(Self {
             limits: connection_limits::Behaviour::new(build_connection_limits()),
+
+            // Starts empty, and is filled from the roster once the network runs.
             allowed: allow_block_list::Behaviour::default(),
             ping: ping::Behaviour::new(ping::Config::new().with_interval(PING_INTERVAL)),
             roster,

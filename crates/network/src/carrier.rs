@@ -165,16 +165,20 @@ impl Carrier {
         Err(FrameError::Io(error))
     }
 
-    /// Opens a stream to the hub `to`, so that this hub can relay a connection (a circuit) for the hub `from`. The
-    /// returned permits count the circuit against its limits until they are dropped.
+    /// Helps two hubs that cannot reach each other directly: opens a stream to the hub `to`, over which this hub
+    /// will relay a connection (a circuit) for the hub `from`. The returned permits count the circuit against its
+    /// limits until they are dropped. An error is the refusal to send to `from`.
     async fn connect_to_target(
         &self,
         from: HubId,
         to: HubId,
     ) -> Result<(Stream, [OwnedSemaphorePermit; 3]), RequestRejection> {
+        // Only a hub that the member list names as a carrier may relay.
         if !self.has_carrier_role() || from == to {
             return Err(RequestRejection::Invalid);
         }
+
+        // Our own connection to the target must have full access, and must not be relayed itself.
         if !self.network.peers.is_full_and_direct(&to) {
             return Err(RequestRejection::NotFound);
         }
@@ -190,6 +194,8 @@ impl Carrier {
         let opening = async { await_confirmation(self.network.open_stream(to, CARRIED_PROTOCOL).await?, to).await };
         match opening.await {
             Ok(stream) => Ok((stream, slots)),
+
+            // The target does not accept relayed connections.
             Err(RequestError::Unsupported) => Err(RequestRejection::NotAllowed),
             Err(RequestError::Refused(rejection)) => Err(rejection),
             Err(_) => Err(RequestRejection::Failed),

@@ -113,8 +113,9 @@ impl Dialling {
         }
     }
 
-    /// Retries a failed direct dial through the carriers (hubs that forward for others). If no path is left,
-    /// records the failure and backs off.
+    /// Handles a failed attempt to connect to another hub. A direct attempt, which a firewall may have blocked, is
+    /// retried through the carriers (hubs that relay for others). If no path is left, records the cause for the
+    /// operator, and delays the next attempt.
     pub(crate) fn handle_dial_failure(
         &mut self,
         swarm: &mut Swarm<Behaviour>,
@@ -124,6 +125,7 @@ impl Dialling {
         let Some(mut dial) = self.running.remove(&connection) else { return };
         let hub = dial.hub;
         let Some(cause) = self.describe_failure(&dial, error) else {
+            // We gave up the attempt ourselves, so there is nothing to report. Just try again later.
             return self.schedule.record_failure(&hub, Instant::now());
         };
 
@@ -131,10 +133,13 @@ impl Dialling {
         let circuits = self.list_circuits_to(hub);
 
         let cause = match &dial.direct_failure {
-            // This attempt was already the retry through carriers.
+            // This was already the retry through carriers, so report both causes.
             Some(direct) => format!("{direct}; {cause}"),
+
+            // A retry is needless, or there is no carrier to try.
             None if is_connected || circuits.is_empty() => cause,
             None => {
+                // Retry. If that fails too, we come back here and take the first arm.
                 dial.direct_failure = Some(cause);
                 return self.dial(swarm, dial, circuits);
             }

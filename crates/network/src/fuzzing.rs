@@ -90,10 +90,14 @@ fn split_hello(input: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Reading a frame starts a timer.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Builder::new_current_thread().enable_time().build().unwrap());
 
-/// Streams for [`check_frames`], with every message type.
+/// Returns the starting inputs for fuzzing [`check_frames`]: well-formed byte streams with every message type that
+/// hubs exchange. By mutating these, the fuzzer gets deeper into the parsers than with random bytes.
 pub fn frame_seeds() -> Vec<Vec<u8>> {
+    // The ids and numbers are arbitrary, since the messages only have to decode.
     let log = LogId([1; 32]);
     let hash = NodeHash([2; 32]);
+
+    // A log entry has 80 bytes: here a valid five-byte start, and then zeros.
     let leaf = Leaf::from_bytes(&[&b"CRL1\x20"[..], &[0; 75]].concat()).unwrap();
     let index = LeafIndex(7);
     let note = "note".to_owned();

@@ -27,23 +27,26 @@ pub(crate) fn announcement_topic(consortium: &ConsortiumId) -> IdentTopic {
     IdentTopic::new(format!("/cresset/announce/1/{consortium}"))
 }
 
-/// Configures gossipsub with peer scoring, and subscribes it to the consortium's topic.
+/// Configures gossipsub, with which hubs spread announcements of new log entries: each passes a message on to a few
+/// neighbours (its mesh). Returns the libp2p behaviour, subscribed to the consortium's only topic.
 pub(crate) fn build_behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkError> {
     let config = ConfigBuilder::default()
-        // Announcements already carry a signed checkpoint; a second signature would double the CPU cost.
+        // Announcements already carry their log's signature; a second one would double the CPU cost.
         .validation_mode(ValidationMode::Anonymous)
         // Forward a message only after the node has checked it.
         .validate_messages()
         .message_id_fn(compute_message_id)
+        // These two limits keep us compatible with hubs of the first release.
         .max_control_messages_sent(CONTROL_IDS_MAX)
         .max_control_message_size(CONTROL_BYTES_MAX)
         .max_transmit_size(FRAME_BYTES_MAX + OVERHEAD_BYTES)
-        // Every mesh neighbour may send us its own copy of a message, so the mesh is kept small.
+        // Every neighbour may send us its own copy of a message, so aim for only three, within two to five.
         .mesh_n(3)
         .mesh_n_low(2)
         .mesh_n_high(5)
         .mesh_outbound_min(1)
         .flood_publish(false)
+        // After receiving a large message, tell the neighbours not to send it again.
         .idontwant_message_size_threshold(IDONTWANT_BYTES)
         .heartbeat_interval(Duration::from_secs(1))
         .heartbeat_initial_delay(Duration::from_millis(100))
@@ -52,6 +55,8 @@ pub(crate) fn build_behaviour(consortium: &ConsortiumId) -> Result<Behaviour, Ne
 
     let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).map_err(gossip_error)?;
     let topic = announcement_topic(consortium);
+
+    // Scoring penalises peers that send invalid messages.
     gossip.with_peer_score(build_score_params(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;
     gossip.subscribe(&topic).map_err(gossip_error)?;
     Ok(gossip)

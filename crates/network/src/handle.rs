@@ -267,11 +267,15 @@ impl NetworkHandle {
         bytes_max: u64,
         out: &mut (dyn Write + Send),
     ) -> Result<(), RequestError> {
+        // An envelope is an encrypted object, identified by the digest of its `header`. It may be too large for one
+        // response, so ask for one range at a time.
         let mut offset = 0;
         loop {
             let range = EnvelopeRange { header, offset, length: ENVELOPE_RANGE_BYTES_MAX };
             let response = self.fetch_envelopes(hub, vec![range]).await?.pop().ok_or(RequestError::UnexpectedAnswer)?;
             let part = response.map_err(RequestError::Refused)?;
+
+            // Every part states the total size, so an oversized envelope is refused at its first part.
             if part.total > bytes_max {
                 return Err(RequestError::TooLarge);
             }
@@ -282,6 +286,7 @@ impl NetworkHandle {
                 return Err(RequestError::UnexpectedAnswer);
             }
 
+            // `out` may be a file, so let the runtime know that this can block.
             cresset_tasks::block_in_place(|| out.write_all(&part.bytes)).map_err(RequestError::NotKept)?;
             offset += part.bytes.len() as u64;
             if offset >= part.total {

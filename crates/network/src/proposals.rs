@@ -48,8 +48,9 @@ impl NetworkHandle {
         Ok(tokio::time::timeout(EXCHANGE_TIMEOUT, exchange).await.map_err(|_| RequestError::TimedOut)??)
     }
 
-    /// Answers other hubs' messages about open proposals until the future is dropped. Returns at once if a server
-    /// is already running.
+    /// Answers other hubs' messages about open proposals: changes to the member list for which signatures are being
+    /// collected. Each stream carries one request, which `handler` answers. Runs until the future is dropped, and
+    /// returns at once if a server is already running.
     pub async fn serve_proposals(&self, handler: Arc<dyn ProposalHandler>) {
         let Ok(mut incoming) = self.control.clone().accept(PROPOSALS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
@@ -59,16 +60,18 @@ impl NetworkHandle {
             // Reap finished tasks, so that the set does not grow.
             while running.try_join_next().is_some() {}
 
-            // A stream that is skipped here is dropped, which resets it.
+            // Serve only hubs with full access (not a suspended one, for example) and within their rate limit. A
+            // stream that is skipped here is dropped, which resets it.
             let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
             if !self.rate_limits.try_consume(hub, RateLimitedResource::ProposalRequests, 1) {
                 continue;
             }
 
-            // Each hub has its own slots, so that a slow one cannot block the others.
+            // Each hub may have only a few streams at once, so that a slow one cannot block the others.
             let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
             let Ok(slot) = hub_slots.clone().try_acquire_owned() else { continue };
 
+            // Answer in a separate task, which holds the slot until the exchange ends or times out.
             let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve_proposal_request(handler.clone(), stream));
             running.spawn_boxed(async move {
                 if let Ok(Err(error)) = serving.await {

@@ -77,7 +77,9 @@ impl StreamServer {
         }
     }
 
-    /// Serves an incoming stream in a task of its own, if the peer has a full session and is within its limits.
+    /// Starts a task in `running` that answers the request on a stream which another hub has opened. If that hub
+    /// lacks full access or is over its limits, the stream is dropped instead, which resets it. `slots` counts each
+    /// hub's open streams.
     fn spawn_stream_task(
         &self,
         peer: PeerId,
@@ -85,10 +87,10 @@ impl StreamServer {
         running: &mut JoinSet<()>,
         slots: &mut BTreeMap<HubId, Arc<Semaphore>>,
     ) {
-        // Peers without a full session get a reset, which dropping the stream sends.
+        // A limited peer, such as a suspended hub, may only exchange the member list.
         let Some(peer) = self.peers.find_by_peer_id(&peer).filter(|peer| !peer.limited) else { return };
 
-        // Each hub has its own slots, so that a slow one cannot block the others.
+        // Limit both how often a hub opens streams and how many it has open, so that it cannot block the others.
         let hub_slots = slots.entry(peer.hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_PEER_MAX)));
         let is_within_rate = self.rate_limits.try_consume(peer.hub, RateLimitedResource::Streams, 1);
         let free_slot = if is_within_rate { hub_slots.clone().try_acquire_owned().ok() } else { None };
@@ -161,20 +163,22 @@ pub(crate) fn is_valid_entries_request(request: &EntriesRequest) -> bool {
     from < to && to - from <= ENTRIES_REQUEST_LEAVES_MAX && to <= request.head.0 && request.head.0 <= TREE_SIZE_MAX
 }
 
-/// Answers one request for byte ranges of envelopes. Each range gets a head, followed by its bytes unless it is
-/// refused.
+/// Answers another hub's request for byte ranges of envelopes (encrypted objects). For each range, in order, sends
+/// a short header and then the bytes. A single range can be refused in its header without failing the others.
 async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EnvelopesRequest = frame::read_message(stream).await?;
+
+    // The number of ranges and their total size are limited, and none may be empty.
     if !is_valid_envelopes_request(&request) {
         return reject_and_close(stream, RequestRejection::Invalid).await;
     }
 
-    // Large requests use a separate pool, so that they do not delay alerts.
+    // Large requests use a separate pool of workers, so that they do not delay urgent alerts.
     let mut ranges = request.ranges;
     let requested_bytes = ranges.iter().map(|range| range.length).fold(0, u64::saturating_add);
     let server = if requested_bytes > BULK_REQUEST_BYTES { server.to_bulk_server() } else { server.clone() };
 
-    // Read in batches, and give the pool's slot back in between.
+    // Read in batches, and free the worker before sending each, so that a slow peer does not occupy it.
     let mut buffered = BufWriter::with_capacity(frame::CHUNK_BYTES, stream);
     while !ranges.is_empty() {
         let batch = server.run_blocking(move |serve| read_range_batch(serve, &peer, ranges)).await;
@@ -207,8 +211,8 @@ async fn write_range_response(
 }
 
 /// Reads byte ranges of envelopes (encrypted objects) for a peer, until a size limit is reached. Returns the
-/// responses and the ranges that are still to do. Many small envelopes thus share one call, while each large one
-/// queues for its own.
+/// responses, in order, and the ranges that are still to do. Each call occupies a shared worker: many small
+/// envelopes are read in one turn, while each large one has to queue for its own.
 fn read_range_batch(
     serve: &dyn Serve,
     peer: &Peer,
@@ -219,6 +223,7 @@ fn read_range_batch(
     for range in &ranges {
         let mut response = serve.envelope(peer, range);
         if let Ok(envelope) = &response {
+            // The whole envelope counts towards the limit, not just the requested range.
             bytes_read = bytes_read.saturating_add(envelope.total);
             // The peer would reject more bytes than it asked for.
             if envelope.bytes.len() as u64 > range.length {
@@ -226,6 +231,7 @@ fn read_range_batch(
             }
         }
 
+        // Check the limit only afterwards, so that every call makes progress.
         responses.push(response);
         if bytes_read >= ENVELOPE_RANGE_BYTES_MAX {
             break;

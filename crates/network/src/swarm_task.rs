@@ -85,22 +85,25 @@ enum OutgoingResponse {
 }
 
 impl SwarmTask {
-    /// Starts the hub's networking: builds the libp2p swarm, binds its listeners, and spawns the task that drives
-    /// it. The node sends commands to that task through the returned handle, and receives its events.
+    /// Starts the hub's networking: builds the libp2p swarm, which owns all connections to other hubs, binds its
+    /// listeners, and spawns the task that drives it. Returns a handle for sending commands to that task, the
+    /// receiver of its events, and the task itself.
     pub(crate) fn spawn(parts: NetworkParts, routing: Routing) -> Result<Network, NetworkError> {
         let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let peers = Peers::default();
         let rate_limits = Arc::new(RateLimits::default());
 
-        // Set up the protocols that run on each connection.
+        // Set up the protocols that run on each connection. Through `sessions`, the transport tells them whom it
+        // has authenticated.
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
         let consortium = parts.membership.borrow().consortium;
         let sessions = CompletedHellos::default();
         let behaviour = Behaviour::new(&consortium, sessions.clone(), parts.membership.clone())?;
         let control = behaviour.full.inner.streams.new_control();
 
-        // This handle only opens streams. With the command channel, it would keep the task alive for ever.
+        // The task's own services need a handle to open streams. It gets no command sender, because the task stops
+        // only when all of those are gone.
         let stream_handle = NetworkHandle {
             control: control.clone(),
             peers: peers.clone(),
@@ -113,7 +116,8 @@ impl SwarmTask {
         let (circuit_sender, incoming_circuits) = mpsc::channel(HANDSHAKES_CONCURRENT_MAX);
         let services = start_services(&parts, &routing, &stream_handle, &server, circuit_sender);
 
-        // The transport authenticates TCP connections and tunnels alike.
+        // A tunnel is a connection through a proxy or another hub. The transport authenticates it like a direct
+        // one.
         let proxy = routing.proxy.clone();
         let tunnels = TunnelTransport::new(
             move |tunnel| open_tunnel(stream_handle.clone(), proxy.clone(), tunnel).boxed(),
@@ -129,6 +133,7 @@ impl SwarmTask {
             tunnels,
         )?;
 
+        // The task starts with no allowed peers. It takes them from the member list when it runs.
         let mut task = Self {
             swarm: Swarm::new(built.transport, behaviour, built.peer, config),
             topic: gossip::announcement_topic(&consortium),
@@ -167,13 +172,16 @@ impl SwarmTask {
         })
     }
 
-    /// The event loop. Runs until every [`NetworkHandle`] is gone, and then stops the tasks in `services`.
+    /// The network's event loop: reacts to traffic from other hubs, commands from the rest of this node, changes to
+    /// the member list, and a timer. Runs until every [`NetworkHandle`] is gone or the node shuts down, and then
+    /// stops the tasks in `services`.
     async fn run(mut self, mut services: JoinSet<()>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // Cloned because the other `select!` branches borrow `self` mutably.
         let events = self.events.clone();
 
+        // Nobody is allowed or dialled until the member list has been applied once.
         self.apply_membership();
         loop {
             tokio::select! {
@@ -346,14 +354,17 @@ impl SwarmTask {
             .cloned()
     }
 
-    /// Updates the peer table after a connection to `hub` has opened or closed. Of several sessions, the newest
-    /// full one wins over any that is limited to roster updates, since a stolen, replaced key can still get a
-    /// limited one.
+    /// Updates the table of connected hubs after a connection to `hub` has opened or closed, and queues a `PeerUp`
+    /// or `PeerDown` event if that changes anything. A hub can have several connections but has only one entry. The
+    /// newest one with full access wins over any that is limited to updates of the member list, since a stolen,
+    /// replaced key can still get a limited one.
     fn update_peer_table(&mut self, hub: HubId) {
         let connections = self.connections.values().filter(|connection| connection.session.hub == hub);
+
+        // The carrier, if any, is a third hub that relays one of the connections.
         let carrier = connections.clone().find_map(|connection| connection.carrier);
         let Some(best) = connections.max_by_key(|connection| (!connection.session.limited, connection.since)) else {
-            // The hub's last connection has closed.
+            // The hub's last connection has closed. Tell the dial schedule and the node.
             if self.peers.remove(&hub).is_some() {
                 self.dialling.schedule.record_disconnection(&hub, Instant::now());
                 self.pending_events.push_back(NetworkEvent::PeerDown(hub));
@@ -361,6 +372,7 @@ impl SwarmTask {
             return;
         };
 
+        // Describe the hub by its best connection.
         let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
         let peer = Peer { hub, peer: best.peer, limited, roster_version };
         self.peers.update_details(hub, |details| {
@@ -466,14 +478,17 @@ impl SwarmTask {
         }
     }
 
-    /// Runs a command from a [`NetworkHandle`]. A reply that cannot be sent is dropped, because its caller has
-    /// given up.
+    /// Carries out a command that another part of the node has sent through a [`NetworkHandle`]. Never waits: a
+    /// request to another hub is only started here, and answered when the response arrives. A reply that cannot be
+    /// sent is dropped, because its caller has given up.
     fn on_command(&mut self, command: Command) {
         match command {
+            // Broadcast an announcement, or say whether a received one is valid and may be forwarded.
             Command::Publish { bytes, reply } => drop(reply.send(self.publish_gossip(bytes))),
             Command::Report { id, from, verdict } => self.report_verdict(id, from, verdict),
 
-            // The reply channel is stored until the peer responds. A limited session may only exchange rosters.
+            // Ask a hub about logs, and keep `reply` under the request's id until it responds. A limited peer, such
+            // as a suspended hub, cannot be asked.
             Command::Log { hub, request, reply } => match self.peers.get(&hub) {
                 Some(peer) if peer.limited => drop(reply.send(Err(RequestError::Limited))),
                 Some(peer) => {
@@ -482,6 +497,8 @@ impl SwarmTask {
                 }
                 None => drop(reply.send(Err(RequestError::NotConnected))),
             },
+
+            // The same for the roster (the member list), which even a limited peer may exchange.
             Command::Roster { hub, request, reply } => match self.peers.get(&hub) {
                 Some(peer) => {
                     let id = self.swarm.behaviour_mut().roster.send_request(&peer.peer, request);

@@ -89,19 +89,23 @@ impl NetworkHandle {
         if is_target { Ok(payload) } else { Err(RequestError::UnexpectedAnswer) }
     }
 
-    /// Serves other hubs' requests for whole views until the future is dropped. Returns at once if a server is
-    /// already running.
+    /// Serves other hubs' requests for whole views. A view is the part of an object that a hub may see. Updates can
+    /// travel as patches, and a hub that lacks the earlier version asks here for the full copy. Runs until the
+    /// future is dropped, and returns at once if a server is already running.
     pub async fn serve_views(&self, handler: Arc<dyn ViewHandler>) {
         let Ok(mut incoming) = self.control.clone().accept(VIEWS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
         let mut limits_by_hub = BTreeMap::new();
+
+        // Views can be large, so all hubs share a limit on how many are in memory.
         let response_slots = Arc::new(Semaphore::new(RESPONSES_MAX));
 
         while let Some((peer, stream)) = incoming.next().await {
             // Reap finished tasks, so that the set does not grow.
             while running.try_join_next().is_some() {}
 
-            // A stream that is skipped here is dropped, which resets it.
+            // Serve only hubs with full access (not a suspended one, for example), within their rate limit and
+            // their number of open streams. A stream that is skipped here is dropped, which resets it.
             let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
             if !self.rate_limits.try_consume(hub, RateLimitedResource::Streams, 1) {
                 continue;
@@ -109,6 +113,7 @@ impl NetworkHandle {
             let limits = limits_by_hub.entry(hub).or_insert_with(HubLimits::new);
             let Ok(slot) = limits.stream_slots.clone().try_acquire_owned() else { continue };
 
+            // Answer in a separate task, which holds the hub's slot until it ends.
             let serving = serve_view(handler.clone(), response_slots.clone(), limits.next_turn.clone(), hub, stream);
             running.spawn_boxed(async move {
                 if let Err(error) = serving.await {
@@ -136,7 +141,9 @@ async fn request_view(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<
     Ok(frame::read_bytes(stream, length).await?)
 }
 
-/// Answers one request for a whole view (a hub's copy of an object) with its length and its bytes.
+/// Answers one request for a whole view, the full copy of what `hub` may see of an object, which it needs when it
+/// cannot apply a patch. Building a view is costly, so each hub is paced: `next_turn` is the earliest time at which
+/// its next one is built.
 async fn serve_view(
     handler: Arc<dyn ViewHandler>,
     response_slots: Arc<Semaphore>,
@@ -146,9 +153,12 @@ async fn serve_view(
 ) -> Result<(), FrameError> {
     let request: ViewRequest = frame::read_message(&mut stream).await?;
 
-    // The lock serves one hub's requests in turn. The permit bounds the views that are in memory.
+    // Wait for this hub's turn. Holding the lock to the end keeps its other requests waiting.
     let mut next_turn = next_turn.lock().await;
     tokio::time::sleep_until(*next_turn).await;
+
+    // All hubs share a limit on views in memory. Wait for at most half the time that the peer allows for
+    // preparation.
     let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, response_slots.acquire_owned()).await else {
         return reject_and_close(&mut stream, RequestRejection::Busy).await;
     };
@@ -157,11 +167,14 @@ async fn serve_view(
     let start = Instant::now();
     let response = cresset_tasks::spawn_blocking(move || handler.whole_view(hub, &request)).await;
     *next_turn = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+
+    // The handler refuses if the hub may not have the view. A panic in it counts as `Failed`.
     let payload = match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(payload) => payload,
         Err(rejection) => return reject_and_close(&mut stream, rejection).await,
     };
 
+    // Send the length and then the bytes, within a time limit that grows with the size.
     frame::write_message_unflushed(&mut stream, &(payload.len() as u64)).await?;
     let written = tokio::time::timeout(request.timeout(), frame::write_data_frames(&mut stream, &payload)).await;
     written.map_err(|_| FrameError::Stalled)??;

@@ -102,14 +102,15 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
     }
 }
 
-/// Validates the query parameters of a block list request, and turns them into a filter.
+/// Validates the query of a block list request, such as `?type=ip&last=30d&tlp=green`, and turns it into the filter
+/// that selects the list's values. An invalid parameter is answered with "400 Bad Request".
 fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> {
     let kinds = parse_kinds(params.r#type.as_deref())?;
     if params.limit == Some(0) {
         return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
     }
 
-    // A parameter that is omitted excludes nothing.
+    // An omitted parameter excludes nothing: allow up to the strictest label (TLP:RED), any score and any age.
     let tlp = parse_intake_options(params.tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let min_score = match &params.min_score {
         Some(text) => detection::parse_min_score(text).map_err(HttpError::bad_request)?,
@@ -121,6 +122,7 @@ fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> 
     };
 
     Ok(BlockListFilter {
+        // A placeholder, which is replaced by the syntax of the requested route.
         syntax: BlockListSyntax::Text,
         kinds,
         span_s,
@@ -179,7 +181,8 @@ pub(crate) async fn serve_suricata_list(lists: Lists, request: BlockListRequest)
     serve_block_list(lists, request, BlockListSyntax::Suricata).await
 }
 
-/// Responds with the block list that the caller may see, written in `syntax`.
+/// Answers a firewall or similar client that polls for the addresses, domains and other values to block. The list
+/// has only what the caller may see, and is written in `syntax`, such as plain text or Suricata rules.
 async fn serve_block_list(
     lists: Lists,
     request: BlockListRequest,
@@ -194,6 +197,8 @@ async fn serve_block_list(
     let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
     let access = lists.context.access.clone();
     let filter = BlockListFilter { syntax, ..filter };
+
+    // The sharing rules distinguish detection rules from plain block lists, so tell them which this is.
     let output = select_output_target(syntax);
 
     // Pad the response time, so that it reveals nothing about objects that the caller may not see.
@@ -202,6 +207,8 @@ async fn serve_block_list(
         let queue_guard = lists.wait_in_queue(caller.principal(), output).await;
         read_as_caller(&access, caller, output, move |reader| {
             let list = lists.build_list(reader, &filter)?.truncate(limit);
+
+            // The list is built, so the next request in line may go ahead.
             drop(queue_guard);
 
             // If the list is empty, find out whether usage restrictions (PAP labels) are the cause, to tell the

@@ -126,7 +126,9 @@ async fn serve_rule_set(
     Ok((headers, [("x-tlp", strictest.label())], text).into_response())
 }
 
-/// Merges the visible rule files, up to the label `ceiling`, into one text. Returns it with its strictest label.
+/// Merges all detection rule files of one `kind` (Sigma or YARA) that the reader may see into one text, which a
+/// scanner can load. Rules with a stricter sharing label (TLP) than `ceiling` are left out. Returns the text, and
+/// the strictest label in it.
 fn render_rule_set(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -141,6 +143,8 @@ fn render_rule_set(
 
     // The first pass only measures the files: together they may be far too large to keep in memory.
     let sizes = measure_files(reader, &handles, kind, ceiling)?;
+
+    // If not all fit, each publishing hub gets an equal share of the space.
     let included = select_fitting_files(sizes, SET_BYTES_MAX);
 
     // The second pass writes each file, with the country that it came from.
@@ -166,7 +170,9 @@ struct RuleSetWriter<'a> {
 }
 
 impl RuleSetWriter<'_> {
-    /// Appends the rules of a file. A file that does not fit is replaced by a comment that names it.
+    /// Appends the detection rules of one file to the merged rule set. `handle` refers to the stored file, and
+    /// `origin` is the country that published it. A file that was not selected to fit the size limit is replaced by
+    /// a comment that names it, so that the user can see what is missing.
     fn add_file(
         &mut self,
         reader: &Reader<'_>,
@@ -174,7 +180,8 @@ impl RuleSetWriter<'_> {
         origin: &str,
         file: &CheckedFile,
     ) -> Result<(), HttpError> {
-        // Open the object, so that reading TLP:RED is logged even on a cache hit.
+        // Every read of the most sensitive data (TLP:RED) must be logged. `file` may come from a cache, so open the
+        // stored object, which logs the read. Skip the file if it is no longer readable.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
             return Ok(());
         }

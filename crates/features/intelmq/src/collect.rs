@@ -103,9 +103,9 @@ fn respond_then_save_progress(page: IntelMqPage, consumer: Option<Consumer>, pro
     (headers, Extension(StreamingBodyMarker), body).into_response()
 }
 
-/// Reads the next page of events, and returns it with the progress to save once it has been sent. A `consumer` is a
-/// named client whose progress the hub stores: its cursor, and the indicators that were deferred because they were
-/// not yet valid.
+/// Reads the next page of events for a polling IntelMQ client, and returns it with the progress to save once it has
+/// been sent. A `consumer` is a named client whose progress the hub stores: its cursor (position in the stream),
+/// and the deferred indicators. Those were not yet valid when the cursor passed them, and are sent once they are.
 fn read_page(
     context: &GatewayContext,
     reader: &Reader<'_>,

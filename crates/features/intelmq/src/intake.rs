@@ -114,6 +114,8 @@ pub(crate) async fn post(
         ));
     }
 
+    // With `route_victims`, an event about a victim abroad goes only to that country's hub. This needs an extra
+    // permission.
     let Query(SubmitEventsParams { route_victims }) =
         options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if route_victims {
@@ -122,13 +124,16 @@ pub(crate) async fn post(
 
     let body = read_body(body, BODY_BYTES_MAX).await?;
 
-    // The task owns the permit, so the limit on concurrent work holds even if the client disconnects.
+    // Validate the events and queue them on disk, on a blocking thread. The task owns the permit, so the limit on
+    // concurrent work holds even if the client disconnects.
     let permit = intake.permits.clone().acquire_owned().await;
     let task = move || {
         let _permit = permit;
         intake.validate_and_spool(&caller, body, route_victims)
     };
     let receipt = cresset_tasks::spawn_blocking(task).await.map_err(|error| HttpError::internal(&error))??;
+
+    // Only "202 Accepted", because the events are published later.
     Ok((StatusCode::ACCEPTED, Json(receipt)))
 }
 
@@ -149,14 +154,16 @@ impl EventIntake {
         Self { hub: context.hub.clone(), suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
-    /// Writes the valid events of a request to the spool, the queue on disk from which they are published later.
-    /// Returns a receipt that lists the invalid ones.
+    /// Takes in the security events that an IntelMQ client has posted. Writes the valid ones to the spool, the
+    /// queue on disk from which they are published later, and returns a receipt that lists the invalid ones. With
+    /// `route_victims`, an event about a victim in another member's country is addressed to that country's hub.
     fn validate_and_spool(
         &self,
         account: &Account,
         body: Vec<u8>,
         route_victims: bool,
     ) -> Result<SubmitEventsResponse, HttpError> {
+        // Group the events by the feed they came from, since each group is published separately.
         let mut receipt = SubmitEventsResponse::default();
         let groups = self.parse_and_group(account, body, route_victims, &mut receipt)?;
         if groups.len() > GROUPS_PER_ACCOUNT_MAX {
@@ -164,10 +171,11 @@ impl EventIntake {
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
 
-        // Screen the events now, while the client can still be told which ones are refused.
+        // Drop what could not be published, such as classified data, while the client can still be told about it.
         let chunks = self.chunk_publishable_events(groups, &mut receipt)?;
         receipt.errors.sort_by_key(|error| error.event);
         if chunks.is_empty() {
+            // Nothing is left to store. That is a success only if every event had been shared already.
             return receipt.require_all_skipped();
         }
 
@@ -200,9 +208,9 @@ impl EventIntake {
         Ok(chunks)
     }
 
-    /// Parses the posted events and groups those that can be published together. With `route_victims`, events whose
-    /// victim is in another hub's country are grouped by that country, so that it can be notified. Invalid and
-    /// skipped events are counted in `receipt`.
+    /// Parses the posted events and groups those that can be published together: same account, same feed. With
+    /// `route_victims`, events whose victim is in another hub's country are also grouped by that country, so that,
+    /// say, Estonia can be told about its infected hosts. Invalid and skipped events are counted in `receipt`.
     fn parse_and_group(
         &self,
         account: &Account,
@@ -222,7 +230,7 @@ impl EventIntake {
             match event {
                 Err(cause) => receipt.record_rejection(number, line, cause),
 
-                // It was collected from a hub, so it is shared already.
+                // The client got this event from a hub. Sharing it again would only echo it.
                 Ok(event) if event.is_served => receipt.skipped += 1,
                 Ok(event) => {
                     let notify = event.victim_country.filter(|country| routable_countries.contains(country));
@@ -232,6 +240,8 @@ impl EventIntake {
                 }
             }
         });
+
+        // Unlike a single invalid event, a body that cannot be read fails the whole request.
         result.map_err(unreadable)?;
 
         Ok(groups)

@@ -149,9 +149,10 @@ impl IntelMqPager<'_> {
         Ok(omitted.map(|(indicator, _)| indicator.uuid).collect())
     }
 
-    /// Adds an object's events to `page`, except the first `sent_before`, which earlier pages had.
-    ///
-    /// If the page fills up, returns the number of events after which the next page must resume.
+    /// Converts one stored object to IntelMQ events, and adds them to `page` until it is full. A large object can
+    /// span pages, so the first `sent_before` events, which earlier pages had, are passed over. Indicators in
+    /// `omitted`, such as those not yet valid, are only counted as skipped. If events are left over, returns the
+    /// number after which the next page must resume.
     fn fill_page(
         &self,
         authorised: &AuthorisedView,
@@ -160,10 +161,11 @@ impl IntelMqPager<'_> {
         limit: usize,
         page: &mut IntelMqPage,
     ) -> Option<usize> {
+        // `total` counts all of the object's events; `sent` stops counting when the page is full.
         let mut total = 0;
         let mut sent = sent_before;
         let unconvertible = self.export_events(authorised, |indicator, event| {
-            // Count skipped events too, so that cursors stay correct when a decision changes.
+            // Count omitted events too, so that positions stay the same if `omitted` changes between requests.
             total += 1;
             if total <= sent_before || page.is_full(limit) {
                 return;
@@ -177,7 +179,7 @@ impl IntelMqPager<'_> {
             }
         });
 
-        // An object that spans several pages reports these only on its first.
+        // Count the indicators that IntelMQ cannot express only once, on the object's first page.
         if sent_before == 0 {
             page.skipped += unconvertible;
         }

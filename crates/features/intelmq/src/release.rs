@@ -94,9 +94,12 @@ impl SpoolPublisher {
         }
     }
 
-    /// Publishes a sealed batch, or submits it for review if its account may not publish. Safe to repeat after a
-    /// crash.
+    /// Shares a batch of queued IntelMQ events as one document, or submits it for an operator's review if its
+    /// account may not publish. The batch is sealed: it takes no more events, and `seal` has its fixed UUID and
+    /// time. That makes this call safe to repeat after a crash.
     pub(crate) async fn publish_or_submit_batch(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
+        // The hub may have stopped after publishing the batch, but before removing it from the queue on disk (the
+        // spool).
         if block_in_place(|| self.is_already_published(seal))? {
             return Ok(());
         }

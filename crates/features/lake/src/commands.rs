@@ -65,8 +65,11 @@ fn format_export_summary(request: &ExportRequest, summary: &LakeSummary) -> Stri
     )
 }
 
-/// Formats one lake for `cresset lake status`: its location, content, health and row counts.
+/// Formats one lake for `cresset lake status`. A lake is a directory or S3 bucket to which the hub keeps exporting
+/// data for analysis. Returns a heading with its name and location, and a table of its content, health and row
+/// counts.
 fn format_status(lake: &LakeStatus) -> String {
+    // Names are escaped, so that they cannot send control characters to the terminal.
     let account = escape_untrusted(lake.account.as_deref().unwrap_or_default());
     let content = match lake.content {
         LakeContent::Tables => format!("tables of the account {account}"),
@@ -74,6 +77,7 @@ fn format_status(lake: &LakeStatus) -> String {
         LakeContent::Log => "this hub's log".to_owned(),
     };
 
+    // Two columns: a caption and its value.
     let mut table = Table::new(2);
     table.add_row(["holds", &content]);
     table.add_row(["state", &target::format_connector_health(&lake.target)]);

@@ -87,8 +87,10 @@ impl LakeConfig {
         }
     }
 
-    /// Validates the settings, including conflicts with other lakes.
+    /// Validates one `[[lake]]` section of the configuration, which exports data to a directory or an S3 bucket.
+    /// `others` are the sections that it must not conflict with. Returns the first mistake that it finds.
     pub(crate) fn validate(&self, others: &[Self]) -> Result<(), LakeError> {
+        // The name identifies the lake in status output and metrics, so it must be plain and unique.
         if self.name.is_empty() || !has_only_plain_characters(&self.name) {
             return Err(LakeError::Setting("`name` must consist of letters, digits, `.`, `_` and `-`"));
         }
@@ -96,6 +98,7 @@ impl LakeConfig {
             return Err(LakeError::Setting("another [[lake]] has this name"));
         }
 
+        // Tables hold what one account may see, so they need an account. The hub's log is the same for everybody.
         if self.content != LakeContent::Log && self.account.is_none() {
             return Err(LakeError::Setting("`account` is missing"));
         }
@@ -103,6 +106,7 @@ impl LakeConfig {
             return Err(LakeError::Setting("the log is public and takes no `account`"));
         }
 
+        // Check where to export, and how often (`every` is in seconds).
         self.validate_location()?;
         if self.every == 0 {
             return Err(LakeError::Setting("`every` must be at least 1s"));

@@ -45,9 +45,11 @@ pub(crate) enum LakeError {
 }
 
 impl Diagnostic for LakeError {
-    /// Describes the error for the operator, with a hint at the remedy where one is known.
+    /// Explains to the operator why an export to a data lake (a directory or S3 bucket) has failed. Returns a
+    /// message, with a hint at the remedy where one is known.
     fn problem(&self) -> Problem {
         match self {
+            // The S3 server is unreachable, refuses the request, or is unsuitable.
             Self::Outbound(error) => error.problem(),
             Self::S3 { method, status, code, .. } => Problem {
                 message: format!("the S3 server returned {status} {code} for {method}"),
@@ -62,6 +64,7 @@ impl Diagnostic for LakeError {
                 "delete it, and use a bucket without versioning",
             ),
 
+            // The location cannot be used, or holds data that is not this export's.
             Self::File { path, cause } => Problem {
                 message: format!("cannot use `{}`: {cause}", path.display()),
                 hint: file_hint(cause).map(str::to_owned),
@@ -70,12 +73,15 @@ impl Diagnostic for LakeError {
                 Problem::hinted(format!("the export location already holds {what}"), "empty it, or choose another one")
             }
 
+            // The cause lies within the hub.
             Self::Account(error) => error.problem(),
             Self::Store(error) => error.problem(),
             Self::Outdated => Problem::hinted("the policy or the account changed during the export", "export again"),
             Self::Interrupted => {
                 Problem::hinted("the export was interrupted", "export again; it continues where it stopped")
             }
+
+            // These need no more than their own message.
             Self::Setting(..) | Self::Secret(..) | Self::Parquet(..) => Problem::new(self),
         }
     }

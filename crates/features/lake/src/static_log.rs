@@ -19,8 +19,9 @@ use crate::target::LakeTarget;
 /// The name under which a [`LakeSummary`] counts the leaves.
 pub(crate) const LEAVES: &str = "leaves";
 
-/// Exports the hub's transparency log as static files: its entries (leaf bundles), its Merkle tree (hash tiles) and
-/// its latest signed checkpoint. Writes only what was added since the last export. Blocking.
+/// Exports the hub's append-only log as static files, which others can verify without asking the hub. They hold its
+/// entries (leaf bundles), its Merkle tree (hash tiles), and its checkpoint: the signed size and root hash. Writes
+/// only what was added since the last export, and returns the numbers of entries and written files. Blocking.
 pub(crate) fn export_log(
     log: &LocalLog,
     target: &dyn LakeTarget,
@@ -31,7 +32,7 @@ pub(crate) fn export_log(
     let size = head.head.size;
     let mut summary = LakeSummary { rows: [(LEAVES.to_owned(), size.0)].into(), files_written: 0 };
 
-    // The target's checkpoint says how far the last export got.
+    // The target's checkpoint says how far the last export got. Verify it, so as not to mix two histories.
     let checkpoint_path = format!("{folder}/checkpoint");
     let exported_size = match target.get(&checkpoint_path)? {
         Some(note) => Some(verify_exported_checkpoint(log, &note, size)?),
@@ -52,6 +53,7 @@ pub(crate) fn export_log(
     target.put(&checkpoint_path, head.note.into_bytes())?;
     summary.files_written = writer.files_written + 1;
 
+    // Only now remove the partly filled tiles that full ones replace: the old checkpoint needed them.
     writer.delete_replaced_partials()?;
     Ok(summary)
 }

@@ -25,12 +25,15 @@ pub struct ServerCopy {
     pub detail: String,
 }
 
-/// Lists the servers that got an object before it was withdrawn, with the state of each copy.
+/// Tells an operator how far a withdrawal has reached: lists the MISP servers that got `object` before it was taken
+/// back, each with the state of its copy and advice on what to do. The list is empty if the object was never
+/// withdrawn.
 pub(crate) fn list_server_copies(
     events: &MispEventService,
     connectors: &MispConnectorSet,
     object: &ObjectUuid,
 ) -> Result<Vec<ServerCopy>, StoreError> {
+    // Find the newest version that was withdrawn.
     let withdrawn_versions = events.withdrawals.cases_of(object)?.into_iter().filter_map(|case| case.object);
     let Some(withdrawn) = withdrawn_versions.map(|object| object.version).max() else { return Ok(Vec::new()) };
 
@@ -42,7 +45,7 @@ pub(crate) fn list_server_copies(
     };
     let mut copies = Vec::new();
 
-    // Servers that pull: a later version has replaced the withdrawn content.
+    // Servers that fetch from us. If one has fetched a later version, that has replaced the withdrawn content.
     for (account, version) in events.accounts_with_copy(object)? {
         copies.push(match version > withdrawn {
             true => copy(&account, "emptied", AFTER_PULL),
@@ -50,7 +53,7 @@ pub(crate) fn list_server_copies(
         });
     }
 
-    // Servers that a connector pushes to.
+    // Servers that we push to. The record of the last push says whether the copy was taken back.
     for connector in connectors.all() {
         let Some(entry) = connector.load_pushed_entry(object)? else { continue };
         let (state, detail) = describe_pushed_copy(connector.name(), &entry, withdrawn);

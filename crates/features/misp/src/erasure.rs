@@ -14,8 +14,9 @@ use crate::contributions::{ContributionEntry, Contributions};
 use crate::local_tags::LocalTagsError;
 use crate::reader::MispEventService;
 
-/// Removes this gateway's data about withdrawn or erased versions: drafts, pushed clusters, annotations and local
-/// tags.
+/// Cleans up after event versions were withdrawn or erased, so that their content does not live on in what the MISP
+/// API stores beside them: drafts, pushed clusters (such as threat actors), annotations (notes and proposals) and
+/// local tags.
 pub(crate) fn apply_removals(
     events: &MispEventService,
     storage: &GatewayStorage,
@@ -23,10 +24,12 @@ pub(crate) fn apply_removals(
 ) -> Result<(), ServiceError> {
     let mut destroyed_events = BTreeSet::new();
     for removal in removals {
+        // The class is the reason for the withdrawal. For some, such as personal data, drafts must go even before
+        // the erasure.
         let class = events.withdrawals.latest_withdrawal_class(&removal.uuid)?;
         discard_drafts_if_erased(events, removal, class)?;
 
-        // Annotations and local tags go only once no version of the event is left.
+        // Annotations and local tags go only once no version of the event is left. Handle each such event once.
         let is_destroyed = removal.is_erased && removal.live_since.is_none();
         if is_destroyed
             && destroyed_events.insert(removal.uuid)
@@ -37,6 +40,8 @@ pub(crate) fn apply_removals(
     }
 
     events.local_tags.remove_tags_of_events(&destroyed_events).map_err(local_tags_error)?;
+
+    // Deleted rows linger on disk until they are purged. That is slow, so do it once, and only after an erasure.
     if removals.iter().any(|removal| removal.is_erased) {
         storage.expunge_deleted_and_replaced()?;
     }
@@ -140,8 +145,9 @@ fn search_or_erase_pushed_clusters(
     Ok(())
 }
 
-/// Searches a contribution (an event that an account has saved at this hub) for a person's data, `needle`. Reports
-/// a match to `visit`, and erases the data if `visit` returns `true`.
+/// Serves a person's request to find or erase their data, such as an e-mail address, in one contribution (an event
+/// that an account has saved at this hub). If `needle` matches, reports that to `visit`, and erases the data if
+/// `visit` returns `true`.
 fn search_or_erase_in_contribution(
     contributions: &Contributions,
     entry: &ContributionEntry,
@@ -149,6 +155,8 @@ fn search_or_erase_in_contribution(
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
     let ContributionEntry { number, contribution } = entry;
+
+    // Search the title, and as much of the document as can be read. A record of zero bytes has no document.
     let (document, is_complete) =
         if contribution.bytes > 0 { contributions.load_readable_document(entry)? } else { (None, true) };
     let matching_document = document.filter(|document| needle.is_in_document(document));
@@ -156,7 +164,8 @@ fn search_or_erase_in_contribution(
         return Ok(());
     }
 
-    // A draft of a published event is discarded whole, together with the published version.
+    // Prepare a copy without the value, so that `visit` can be told whether the rest would survive. That needs a
+    // complete document. A draft of a published event is discarded whole, together with the published version.
     let can_redact = is_complete && contribution.published.is_none();
     let redacted = match matching_document {
         Some(document) if can_redact => redact_queued_document(&contributions.publisher, None, &document, needle),
@@ -169,7 +178,7 @@ fn search_or_erase_in_contribution(
         return Ok(());
     }
 
-    // Keep the rest of the document if the value can be cut out of it.
+    // Store the cleaned copy if there is one. Otherwise discard the whole contribution.
     match redacted {
         Some(document) => contributions.replace_document(entry, document),
         None => contributions.discard_where(&contribution.event, |current| current.number == *number).map(drop),

@@ -49,7 +49,9 @@ pub enum MispOpenError {
 }
 
 impl MispGateway {
-    /// Reads the local tags in `directory` and the `taxonomies`, and prepares a connector for each of `connectors`. Nothing is sent yet.
+    /// Sets up the hub's MISP support at start-up: the state behind its MISP API, and a connector for each server
+    /// or feed in `connectors`. Reads the local tags (which stay at this hub) from `directory`, and MISP's tag
+    /// vocabularies from `taxonomies`. Nothing is sent yet.
     pub fn open(
         context: &GatewayContext,
         contributions: Arc<Contributions>,
@@ -63,6 +65,7 @@ impl MispGateway {
             None => Vec::new(),
         };
 
+        // The API and the connectors share this state, and so the limit on uploads in memory.
         let api = Arc::new(ApiState {
             hub: context.hub.clone(),
             publisher: context.publisher.clone(),
@@ -70,11 +73,15 @@ impl MispGateway {
             contributions,
             taxonomies,
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
+
+            // Each organisation may send one request body at a time.
             transfers: KeyedSemaphore::new(1),
         });
 
         let connectors =
             MispConnectorSet::new(connectors.into_iter().map(|config| MispConnector::new(config, context, &api)));
+
+        // The follower reads the hub's changes, such as withdrawals, and stores its position under this name.
         let follower = context.access.follower("misp");
         let storage = context.storage.clone();
         Ok(Self { api, connectors, follower, storage })

@@ -9,18 +9,22 @@ use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord};
 /// Keys that are dropped, in this order, from an overlong line. The value remains in `cs2`.
 const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
 
-/// Formats a record as a line of Common Event Format (CEF): a header without untrusted text, then `key=value`
-/// pairs. Returns `None` if even the required pairs exceed `bytes_max`.
+/// Formats an indicator, or its withdrawal, for a security monitoring system (SIEM), as one line of Common Event
+/// Format (CEF). The line has a header without untrusted text, and then the extension: `key=value` pairs. Returns
+/// `None` if even the required pairs exceed `bytes_max`.
 pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
+    // A record without content is a withdrawal. CEF's severity runs from 0 to 10.
     let (name, severity) = match record.content {
         Some(_) => ("Threat indicator", 5),
         None => ("Indicator withdrawn", 1),
     };
 
+    // `rt` is CEF's key for the receipt time, and `act` for the action.
     let mut extension = CefExtension::default();
     extension.append_escaped_field("rt", to_milliseconds(stamp.time));
     extension.append_escaped_field("act", record.action());
-    // The id is too long for the standard `externalId` field.
+    // `cs1` and `cn1` are a custom string and number, which we label. The id is too long for the standard
+    // `externalId`. Of two records with the same id, the higher revision wins.
     extension.add_labelled("cs1", "id", record.id());
     extension.add_labelled("cn1", "revision", stamp.revision);
     if let Some(content) = &record.content {
@@ -45,8 +49,10 @@ pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: 
 struct CefExtension(Vec<String>);
 
 impl CefExtension {
-    /// Adds the fields that describe an indicator.
+    /// Adds the `key=value` pairs that describe an indicator, such as a malicious address, to a line of Common
+    /// Event Format (CEF): its value, type, sharing label (TLP) and source, when it was seen, and its comment.
     fn add_indicator_fields(&mut self, content: &SiemIndicator) {
+        // CEF has no keys for these, so use its custom strings `cs2` to `cs5`, each with a label that names it.
         self.add_labelled("cs2", "value", &content.value);
         self.add_labelled("cs3", "type", &content.type_name);
         self.add_labelled("cs4", "tlp", content.tlp);
@@ -54,7 +60,8 @@ impl CefExtension {
             self.add_labelled("cs5", "provider", provider);
         }
 
-        // Repeat the value in CEF's standard field for its type, if there is one.
+        // Repeat the value in CEF's standard field for its type, if there is one: `dhost` and `dpt` are the
+        // destination host and port, `suser` is the source user, and `fname` the file name.
         match &content.value {
             Observable::Address(address) => self.add_host(&Host::Address(*address)),
             Observable::Service(host, port) => {
@@ -69,6 +76,7 @@ impl CefExtension {
             _ => {}
         }
 
+        // The rest is optional. CEF counts time in milliseconds.
         if let Some(time) = content.first_seen {
             self.append_escaped_field("start", to_milliseconds(time));
         }

@@ -37,9 +37,11 @@ pub(crate) fn serialise_within_limit(record: &SiemRecord, stamp: DeliveryStamp, 
     }
 }
 
-/// Builds the Elastic Common Schema (ECS) document of a record. A withdrawal has no `threat` fields, so that no
-/// detection rule matches it.
+/// Builds the JSON document under which Elasticsearch and similar systems store one indicator, in the Elastic
+/// Common Schema (ECS). A record without content is a withdrawal: it has no `threat` fields, so that no detection
+/// rule matches it.
 pub(crate) fn build_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
+    // Every record has these. Of two with the same id, the one with the higher sequence number wins.
     let mut fields = vec![
         ("@timestamp", json!(format_utc_time(stamp.time))),
         ("ecs.version", json!(ECS_VERSION)),
@@ -51,6 +53,7 @@ pub(crate) fn build_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value
         ("cresset.object", json!(record.object.hyphenated())),
     ];
 
+    // Classify the document as threat intelligence, and describe the indicator.
     if let Some(content) = &record.content {
         fields.extend([
             ("event.kind", json!("enrichment")),
@@ -62,12 +65,13 @@ pub(crate) fn build_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value
             ("cresset.valid_until", json!(content.valid_until.map(format_utc_time))),
         ]);
 
-        // ECS has no field for a range.
+        // ECS has no field for an address range, so use our own. `trunc` clears the host bits.
         if let Observable::Network(network) = &content.value {
             fields.push(("cresset.network", json!(network.trunc().to_string())));
         }
     }
 
+    // Turn dotted names such as `event.id` into nested JSON objects.
     build_nested_object(fields)
 }
 
@@ -92,7 +96,9 @@ fn build_indicator_fields(content: &SiemIndicator) -> Value {
     build_nested_object(fields)
 }
 
-/// Adds an indicator's value, as `text`, under the ECS fields for its type. `hash_field` is that of a file hash.
+/// Adds an indicator's value to `fields`, under the names where detection rules look for it in the Elastic Common
+/// Schema (ECS): an address under `ip`, a domain under `url.domain`, and so on. `text` is the value as a string.
+/// For a file hash, `hash_field` is the field for its algorithm, if there is one.
 fn push_value_fields<'f>(
     content: &SiemIndicator,
     text: &str,
@@ -108,6 +114,8 @@ fn push_value_fields<'f>(
         Observable::Domain(_) => fields.push(("url.domain", json!(text))),
         // No `url.domain`: rules would match everything on a shared host.
         Observable::Url(_) => fields.extend([("url.full", json!(text)), ("url.original", json!(text))]),
+
+        // An imphash covers a Windows program's imports, not the whole file, and has its own field.
         Observable::Digest(_) if content.type_name.ends_with("imphash") => {
             fields.push(("file.pe.imphash", json!(text)))
         }
@@ -119,6 +127,8 @@ fn push_value_fields<'f>(
         Observable::Mailbox(_) => fields.push(("email.address", json!(text))),
         Observable::FileName(_) => fields.push(("file.name", json!(text))),
         Observable::AutonomousSystem(number) => fields.push(("as.number", json!(number))),
+
+        // Other kinds of value get no field of their own.
         _ => {}
     }
 }

@@ -58,11 +58,14 @@ pub enum SiemError {
 }
 
 impl Diagnostic for SiemError {
-    /// Describes the error for the operator, with a hint at the remedy where one is known.
+    /// Explains to the operator why indicators cannot be delivered to a security monitoring system (SIEM). Returns
+    /// a message, with a hint at the remedy where one is known.
     fn problem(&self) -> Problem {
         match self {
             Self::Outbound(error) => error.problem(),
             Self::Store(error) => error.problem().context("the hub's database failed"),
+
+            // The account decides what the SIEM may get. Without one, it may keep nothing.
             Self::Account(name) => Problem::hinted(
                 format!(
                     "`{name}` does not name exactly one enabled account, or its account was removed, so all \
@@ -71,6 +74,7 @@ impl Diagnostic for SiemError {
                 "set `account` to an id from `cresset account list`",
             ),
 
+            // The server has rejected a request: OpenSearch or Elasticsearch here, Splunk below.
             Self::Refused { action, status, kind, .. } => {
                 let kind = kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default();
                 let hint = search_engine_hint(*status).map(str::to_owned);
@@ -82,6 +86,7 @@ impl Diagnostic for SiemError {
                 Problem { message: format!("Splunk accepts no events: HTTP {status}{code_suffix}"), hint }
             }
 
+            // The server is reachable, but is not set up as expected.
             Self::Mapping(difference) => Problem::hinted(
                 format!("the index has an incompatible mapping, so rules can miss indicators: {difference}"),
                 "delete the index, and the hub creates and fills it again",
@@ -94,6 +99,8 @@ impl Diagnostic for SiemError {
                 format!("the syslog server ended the connection early: {cause}"),
                 "the server may require a client `certificate`",
             ),
+
+            // Mistakes in the configuration need no more than their own message.
             Self::Setting(..) | Self::Duplicate(..) | Self::Secret(..) => Problem::new(self),
         }
     }

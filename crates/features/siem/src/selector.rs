@@ -118,10 +118,10 @@ impl IndicatorSelector<'_> {
         Ok(plan)
     }
 
-    /// Plans the records that bring a SIEM up to date with one object, given what it was sent `before`.
-    ///
-    /// The SIEM holds each value in a numbered record, its slot. Delivered values keep their slots, new values fill free
-    /// ones, and the remaining slots are emptied.
+    /// Works out what to send a security monitoring system (SIEM) to bring it up to date with one object, given
+    /// what it was sent `before`. `decisions` says which of the object's indicators are fit for detection. The SIEM
+    /// holds each value in a numbered record, its slot. Delivered values keep their slots, new values fill free
+    /// ones, and the remaining slots are emptied: going from A, B to A, C sends only C, into B's slot.
     fn plan_records(
         &self,
         authorised: &AuthorisedView,
@@ -133,22 +133,24 @@ impl IndicatorSelector<'_> {
         let object = stored.uuid;
         let version = stored.version.0;
 
-        // Work out which of the object's values the SIEM should have.
+        // Work out which values the SIEM should have. `view` fingerprints the visible content, to recognise it next
+        // time.
         let selected = self.select_indicators(decisions);
         let values = self.list_values(authorised, decisions.iter().map(|(indicator, _)| indicator));
         let view = self.digest_view(authorised, &values);
 
-        // A value that the target already has is sent again only for a refresh.
+        // Give each value a slot. One that the SIEM already has is sent again only when the periodic refresh is
+        // due.
         let delivered = self.find_delivered_slots(authorised, &values, &selected, before)?;
         let is_refresh = before.refresh.is_some_and(|time| time <= now);
         let (placed, mut records) = assign_slots(object, values, &selected, &delivered, is_refresh);
 
-        // Withdraw the records whose slots are no longer used.
+        // Empty the slots that are no longer used, by sending records without content.
         let occupied = before.occupied_slots();
         let filled: BTreeSet<u64> = placed.values().copied().collect();
         records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
 
-        // Describe what the target will hold afterwards.
+        // Describe what the SIEM will hold after a successful delivery, and when to refresh it.
         let mut after = self.summarise_delivery(&filled, decisions);
         if !placed.is_empty() {
             after.placement = Some(SlotPlacement::new(version, view, &placed));
@@ -157,8 +159,12 @@ impl IndicatorSelector<'_> {
 
         Ok(ObjectSyncPlan {
             after: Some(after),
+
+            // What the SIEM holds even if the delivery fails.
             retained: Some(SlotPlacement::new(version, view, &delivered)),
             records,
+
+            // True if any slot in use is emptied or overwritten.
             may_remove_values: !occupied.is_subset(&delivered.values().copied().collect()),
             related: BTreeSet::new(),
         })
@@ -205,8 +211,10 @@ impl IndicatorSelector<'_> {
         selected
     }
 
-    /// Finds the selected values that the SIEM already has, so that they need not be sent again. Maps the position
-    /// of each in `values` to its slot, the number of its record in the SIEM.
+    /// Finds the values of one object that a security monitoring system (SIEM) already has, so that they need not
+    /// be sent again. `selected` has the indicators that it should have now, and `before` describes the last
+    /// delivery. Maps each such value's position in `values` to its slot, the number of its record in the SIEM. An
+    /// empty map means "send everything".
     fn find_delivered_slots(
         &self,
         authorised: &AuthorisedView,
@@ -216,12 +224,13 @@ impl IndicatorSelector<'_> {
     ) -> Result<SlotsByPosition, StoreError> {
         let wanted = values.iter().enumerate().filter(|(_, value)| selected.contains(&value.indicator));
 
-        // Resend everything, because the delivery state does not record which values the target rejected.
+        // The SIEM rejected some values last time, and we have not recorded which.
         if before.rejected > 0 {
             return Ok(SlotsByPosition::new());
         }
 
-        // Release 0.2 stored only a digest of its selection, and numbered the slots in order.
+        // No slots are on record. Release 0.2 stored only a digest of its selection and numbered the slots in
+        // order, so they can be inferred if that digest still matches.
         let Some(placement) = &before.placement else {
             if before.selection != Some(self.digest_legacy_selection(authorised, selected)) {
                 return Ok(SlotsByPosition::new());
@@ -229,13 +238,13 @@ impl IndicatorSelector<'_> {
             return Ok(wanted.map(|(position, _)| position).zip(0..).collect());
         };
 
-        // In the same view of the object, every value still has its position.
+        // If the visible content is unchanged, every value is still at the same position.
         let slots = placement.slots();
         if placement.view == self.digest_view(authorised, values) {
             return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
         }
 
-        // Otherwise, recognise the delivered values by their content.
+        // Otherwise values may have moved. Load the version that was delivered, and match them by content.
         let earlier = self.load_delivered_values(&authorised.handle().object.uuid, placement)?;
         Ok(match_slots_by_content(&earlier, slots, wanted))
     }

@@ -145,7 +145,9 @@ impl SiemStream {
         Ok(has_more)
     }
 
-    /// Sends the SIEM one page of changed objects, and then advances `progress` past it.
+    /// Does one round of keeping a security monitoring system (SIEM) current: sends the indicators of the next page
+    /// of changed objects, and then advances `progress` past it. Returns whether the SIEM's account is still
+    /// usable, and whether more work is waiting.
     async fn deliver_page(
         &mut self,
         target: &ConnectedSink,
@@ -153,13 +155,18 @@ impl SiemStream {
     ) -> Result<PageOutcome, SiemError> {
         let saved_progress = progress.clone();
 
-        // Objects come from the change feed, from the running pass over all objects, and from single requests.
+        // Start with the objects that were stored or withdrawn since our saved position.
         let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
         let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
         let changed = changes.objects();
+
+        // Unchanged objects can be affected too, as by a new allowlist of harmless values. The sweep rechecks all
+        // objects, a page in each round.
         self.sweep.request_pass_if_allowlist_changed(self.context.publisher.benign().current_guard().generation());
         let swept = block_in_place(|| self.sweep.load_next_page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
+
+        // Add the objects that were scheduled for now, for example because an indicator expires.
         objects.extend(self.sweep.take_due_objects(self.context.hub.now().0));
 
         let has_account = self.deliver_objects(target, objects, progress).await?;
@@ -170,6 +177,8 @@ impl SiemStream {
             block_in_place(|| self.ledger.save_progress_and_entries(progress, []))?;
         }
         self.sweep.finish_page(&swept);
+
+        // Update the count of waiting changes. Once we have caught up, counting starts afresh.
         self.backlog = self.backlog.saturating_sub(changed.len() as u64);
         if !changes.more {
             self.counted_until = None;
@@ -224,8 +233,9 @@ impl SiemStream {
         account.is_enabled().then(|| account.principal())
     }
 
-    /// Plans the next batch of records for the SIEM, removing from `objects` those that it covers. Each batch reads
-    /// with the current rights of `principal`, the SIEM's account.
+    /// Works out the next batch of indicator records to send to a security monitoring system (SIEM), without
+    /// sending it. Removes from `objects` those that the batch covers. Each batch reads with the current rights of
+    /// `principal`, the SIEM's account, so that a change of rights applies even in the middle of a long delivery.
     fn plan_next_batch(
         &mut self,
         principal: Option<Principal>,
@@ -233,11 +243,15 @@ impl SiemStream {
         objects: &mut BTreeSet<ObjectUuid>,
     ) -> Result<SiemBatch, StoreError> {
         let GatewayContext { access, hub, sightings, .. } = &self.context;
+
+        // Read under the sharing rules for intrusion detection. The reader counts as cancelled once `request` is
+        // dropped.
         let request = Arc::new(());
         let output = OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None);
         let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
 
-        // Even without new objects, a change such as a new policy can affect what was delivered.
+        // Even without new objects, a change such as a new policy can affect what was delivered. `sweep` schedules
+        // such objects to be checked again.
         let change = self.sweep.detect_and_schedule_changes(reader.as_ref())?;
         if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(SiemBatch::default());
@@ -249,6 +263,7 @@ impl SiemStream {
         // Score the indicators, taking reports of false positives into account, and select those to send.
         let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
         if change != ChangeExtent::Nothing {
+            // Recheck the objects with a value that is reported as a false positive or as expired.
             self.sweep.schedule_disputed_objects(detector.disputed_objects()?, change);
         }
         let selector =
@@ -314,7 +329,9 @@ impl SiemStream {
     }
 }
 
-/// Takes objects and plans their SIEM records until a batch is full. Without a `selector`, plans only withdrawals.
+/// Takes objects out of `objects`, and collects the records that bring a security monitoring system (SIEM) up to
+/// date with each, until the batch is full. `ledger` remembers what the SIEM was sent, and `sweep` schedules later
+/// rechecks. Without a `selector` (the SIEM has lost its account), everything that was sent is withdrawn.
 fn fill_batch(
     selector: Option<&IndicatorSelector<'_>>,
     ledger: &StreamLedger,
@@ -324,6 +341,8 @@ fn fill_batch(
 ) -> Result<SiemBatch, StoreError> {
     let mut batch = SiemBatch::default();
     let never_delivered = ObjectDeliveryState::default();
+
+    // The size is checked only between objects, so that none is split across batches.
     while batch.records.len() < BATCH_RECORDS
         && let Some(object) = objects.pop_first()
     {
@@ -335,7 +354,8 @@ fn fill_batch(
             None => ObjectSyncPlan::for_withdrawal(object, before),
         };
 
-        // The change feed reports neither an expiry nor an effect on other objects' scores, so schedule both.
+        // Nothing will notify us when an indicator expires, or that this object affects the scores of related ones.
+        // So schedule both rechecks now.
         if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
             sweep.schedule_object_at(object, time, hub.now().0);
         }

@@ -143,8 +143,9 @@ impl Handshaker {
         Ok((outcome?, tls))
     }
 
-    /// Authenticates both ends: each sends its identity (`body`), and then a signature over the TLS session (its
-    /// proof).
+    /// Runs the hello, the exchange after TLS in which two hubs also authenticate each other with post-quantum
+    /// keys. Each sends its claimed identity (`body`), and then its proof: a signature that is tied to this TLS
+    /// session. Returns the peer once its proof is verified.
     async fn exchange_hello_frames<S: Socket>(
         &self,
         tls: &mut TlsStream<S>,
@@ -156,8 +157,11 @@ impl Handshaker {
         // Bodies are small enough for any socket buffer, so sending first on both sides cannot deadlock.
         write_frame(tls, body).await?;
         let peer_body = read_frame(tls).await?;
+
+        // Check the peer's claim against the member list. It is not proven yet.
         let agreed = hello.on_body(&peer_body, (self.clock)())?;
 
+        // We may have several keys during a key change, so choose the one that the peer expects.
         let message = agreed.message_to_sign();
         let key =
             credentials.select_authentication_key(agreed.own_authentication_key()).ok_or(HandshakeError::Session)?;

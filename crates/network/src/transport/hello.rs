@@ -142,8 +142,9 @@ pub enum RosterRelation {
 }
 
 impl Hello {
-    /// Starts the hello, the exchange after the TLS handshake in which two hubs prove their identities. `exporter`
-    /// is keying material that ties it to this TLS session. Returns the state and the first frame to send.
+    /// Starts the hello, the exchange after the TLS handshake in which two hubs prove their identities with
+    /// post-quantum signatures. `exporter` is keying material unique to this TLS session, so those signatures
+    /// cannot be replayed in another. Does no I/O: returns the state, and the first frame for the caller to send.
     pub fn start(
         membership: Arc<Membership>,
         role: Role,
@@ -152,6 +153,7 @@ impl Hello {
         own_key: SpkiDigest,
         peer: ShownCertificate,
     ) -> (Self, Vec<u8>) {
+        // Say who we are, which protocol versions we speak, and which roster (signed member list) we have.
         let body = codec::encode(&HelloBody {
             suite: membership.suite,
             consortium: membership.consortium,
@@ -176,17 +178,24 @@ impl Hello {
         (Self { session }, body)
     }
 
-    /// Checks the identity that the peer claims in its first frame, and decides whether the session will be full or
-    /// limited to roster updates. The claim is authenticated later, by [`HelloAgreed::on_proof`].
+    /// Handles the peer's first handshake frame, in which it says which hub it is. Checks that claim against the
+    /// roster, the signed list of members and their keys, and decides whether the session will be full or limited
+    /// to roster updates. Returns the handshake's next state. The claim is authenticated later, by
+    /// [`HelloAgreed::on_proof`].
     pub fn on_body(self, frame: &[u8], now: UnixSeconds) -> Result<HelloAgreed, HelloError> {
         let membership = &self.session.membership;
         let body: HelloBody = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
+
+        // The named hub must be a member, own the key that was used in TLS, and share a protocol version with us.
         let member = self.session.verify_and_get_member(&body)?;
         let version = negotiate_version(SUPPORTED_VERSIONS, body.versions)
             .ok_or(HelloError::Versions { min: body.versions.min, max: body.versions.max })?;
+
+        // Claiming an old roster must not bring back a key that was replaced long ago.
         self.session.check_key_age(&body, now)?;
 
-        // An outdated or suspended hub still gets the roster, so that it can tell its operator why it is cut off.
+        // An outdated, suspended or revoked hub is limited rather than refused. It still gets the roster, so that
+        // it can tell its operator why it is cut off.
         let roster = compare_rosters(membership, &body);
         let is_revoked = membership.revocations().refuses(&self.session.peer_certificate, membership.version);
         let is_too_old = version < membership.versions.min;
@@ -209,6 +218,8 @@ impl Hello {
             authentication_key: peer_authentication_key.clone(),
             limited,
         };
+
+        // Keep the frame's hash, which the peer's signature must cover.
         Ok(HelloAgreed { peer_body_digest: sha256(frame), peer, own_authentication_key, session: self.session })
     }
 }

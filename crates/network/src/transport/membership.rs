@@ -89,17 +89,20 @@ impl Membership {
         roster: &RosterBody,
         root: &CertificateDer<'_>,
     ) -> Result<Self, MembershipError> {
-        // The signed roster pins the root by its digest, so a swapped certificate file is not trusted.
+        // The roster, the signed list of member hubs, pins the root by its digest. So a swapped certificate file is
+        // not trusted.
         if sha256(root) != roster.root_certificate {
             return Err(MembershipError::WrongRoot);
         }
         let trust = TrustStore::new(root).map_err(|_| MembershipError::BadRoot)?;
 
+        // Use the roster's first cryptographic suite, and the protocol versions that both it and this build accept.
         let suite = *roster.suites.first().ok_or(MembershipError::NoSuite)?;
         let versions = intersect_version_ranges(SUPPORTED_VERSIONS, roster.versions)
             .ok_or(MembershipError::NoCommonVersion { min: roster.versions.min, max: roster.versions.max })?;
 
-        // TLS reveals only the peer's key, so hubs are also indexed by key.
+        // Index the hubs by id, and also by TLS key, since that is how a connecting peer is recognised. A hub may
+        // have several keys.
         let hubs: BTreeMap<_, _> = roster.hubs.iter().map(|hub| (hub.id, Member::from_entry(hub))).collect();
         let mut by_key = BTreeMap::new();
         for member in hubs.values() {
@@ -117,6 +120,8 @@ impl Membership {
             hubs,
             by_key,
             trust,
+
+            // Revoked certificates are not part of the roster, so none is known yet.
             revocations: Arc::default(),
         })
     }

@@ -70,8 +70,9 @@ pub(crate) struct BuiltTransport {
     pub(crate) handshaker: Arc<Handshaker>,
 }
 
-/// Builds the libp2p transport: TCP or a tunnel, then authentication, then multiplexing. Each authenticated peer is
-/// put into `sessions`.
+/// Builds the libp2p transport, which turns a raw connection into an authenticated one that carries many streams.
+/// The raw connection is TCP, or a tunnel through a proxy or another hub. Each authenticated peer is put into
+/// `sessions`. Also returns this hub's own peer id, and the handshaker that holds its credentials.
 pub(crate) fn build(
     identity: &Identity,
     membership: MembershipReader,
@@ -83,12 +84,15 @@ pub(crate) fn build(
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
     let shared_handshaker = handshaker.clone();
     let own_key = handshaker.credentials().own_key;
+
+    // Handshakes are costly, so only a limited number run at once.
     let slots = connection_limit::HandshakeSlots::new();
 
+    // Without a timeout, the kernel would retry a filtered port for two minutes.
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
     let tcp = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT).map_err(explain_connect_error);
 
-    // A proxy or carrier is not trusted, so tunnels get the same handshake as direct connections.
+    // Whoever relays a tunnel is not trusted, so it gets the same handshake as a direct connection.
     let transport = tunnels
         .or_transport(tcp)
         .and_then(move |stream, endpoint| {
@@ -109,8 +113,9 @@ fn explain_connect_error(error: TransportTimeoutError<io::Error>) -> io::Error {
     io::Error::other(describe_io_error(&cause))
 }
 
-/// Authenticates the peer on a raw stream within the handshake's time limit, and starts the yamux multiplexer on
-/// it.
+/// Turns a raw connection, dialled or accepted, into one that libp2p can use. Authenticates the other hub within
+/// the handshake's time limit, and then starts yamux, which carries many streams over the one connection. Returns
+/// the peer's id and that multiplexer.
 async fn upgrade_connection<S: handshake::Socket + 'static>(
     handshaker: Arc<Handshaker>,
     slots: connection_limit::HandshakeSlots,
@@ -119,23 +124,29 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
     endpoint: ConnectedPoint,
 ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
     let role = if endpoint.is_dialer() { Role::Dialer } else { Role::Listener };
+
+    // Buffer reads to save system calls, and give up on a connection that goes silent.
     let stream = idle::IdleTimeout::new(BufReader::with_capacity(BUFFER_BYTES, stream), IDLE_TIMEOUT);
 
+    // Only a few handshakes run at once. Waiting for one of the `slots` counts towards the time limit, so that a
+    // flood drains.
     let handshake = authenticate(&handshaker, &slots, stream, &endpoint);
     let outcome = tokio::time::timeout(Duration::from_secs(HANDSHAKE_SECONDS_MAX), handshake).await;
     let (session, tls) =
         outcome.unwrap_or(Err(HandshakeError::TimedOut)).inspect_err(|error| log_handshake_failure(role, error))?;
 
-    // Yamux is fixed by the TLS handshake (ALPN), so there is no protocol name to negotiate.
+    // Combine yamux's many small writes.
     let tls = coalesce::CoalescingStream::new(tls, BUFFER_BYTES);
     let mut config = yamux::Config::default();
     config.set_max_num_streams(STREAMS_PER_CONNECTION_MAX);
+
+    // The TLS handshake (ALPN) has already fixed yamux, so the protocol name is left empty.
     let muxer = match role {
         Role::Dialer => config.upgrade_outbound(tls, "").await?,
         Role::Listener => config.upgrade_inbound(tls, "").await?,
     };
 
-    // A libp2p transport yields only a peer id. The swarm takes the rest from `sessions`.
+    // A libp2p transport can return only a peer id, so leave the rest of what we learnt in `sessions`.
     let peer = peer_id(&session.key);
     sessions.insert(ConnectionRoute::from(&endpoint), session);
     Ok((peer, StreamMuxerBox::new(muxer)))

@@ -86,8 +86,10 @@ pub struct RevocationList {
 }
 
 impl RevocationList {
-    /// Parses and verifies a DER CRL (RFC 5280 section 5). The issuer must be allowed to sign CRLs and match the authority key
-    /// identifier. The CRL needs a number and a next update, and no critical extension, which would mark it as partial.
+    /// Parses and verifies a certificate revocation list (CRL) in DER, as in RFC 5280 section 5, and returns the
+    /// revoked serial numbers with their dates. `issuer` must have signed it, be allowed to sign CRLs, and match
+    /// its authority key identifier. The CRL needs a number and a next update, and no critical extension, which
+    /// would mark it as partial.
     pub fn read(
         der: &[u8],
         issuer: &CertificateDer<'_>,
@@ -98,15 +100,19 @@ impl RevocationList {
         let issuer = Certificate::from_der(issuer).map_err(|_| ListError::Issuer)?;
         check_signature(&list, &issuer, algorithms)?;
 
-        // A critical extension would mark the list as partial, and only a complete one is of use.
+        // `tbs` ("to be signed") is the list's content. A partial list is of no use, since it may omit revoked
+        // certificates.
         let tbs = list.tbs_cert_list;
         let extensions = tbs.crl_extensions.unwrap_or_default();
         if extensions.iter().any(|extension| extension.critical) {
             return Err(ListError::Partial);
         }
         let number = find_extension::<CrlNumber>(&extensions).ok_or(ListError::Number)?;
+
+        // Two authorities can share a name, so the list must identify the issuer's key too.
         check_authority_key(&extensions, &issuer)?;
 
+        // Refuse a list from the future, allowing for clock skew. An overdue one is not refused here.
         if tbs.this_update.to_unix_duration().as_secs() > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
             return Err(ListError::FromTheFuture);
         }
@@ -136,12 +142,15 @@ fn check_authority_key(extensions: &[Extension], issuer: &Certificate) -> Result
     if authority.key_identifier == Some(issuer_key_id.0) { Ok(()) } else { Err(ListError::Issuer) }
 }
 
-/// Checks that `issuer` may sign revocation lists, and has signed `list` with one of `algorithms`.
+/// Checks that a certificate revocation list really comes from the authority `issuer`. Fails with `Issuer` if the
+/// list names another authority or this one may not sign such lists, and with `Signature` unless the signature
+/// verifies with one of `algorithms`.
 fn check_signature(
     list: &CertificateList,
     issuer: &Certificate,
     algorithms: &[&dyn SignatureVerificationAlgorithm],
 ) -> Result<(), ListError> {
+    // `tbs` ("to be signed") is X.509's name for the content without its signature.
     let tbs = &list.tbs_cert_list;
     let issuer = issuer.tbs_certificate();
 
@@ -154,6 +163,7 @@ fn check_signature(
         return Err(ListError::Issuer);
     }
 
+    // The signature covers the DER encoding of that content.
     let message = tbs.to_der().map_err(|_| ListError::Encoding)?;
     let key = issuer.subject_public_key_info().subject_public_key.raw_bytes();
     let signature = list.signature.raw_bytes();

@@ -85,10 +85,14 @@ pub(crate) struct TlsConfigs {
 }
 
 impl TlsConfigs {
-    /// Builds the client and server configurations: TLS 1.3 only, with a certificate from both sides.
+    /// Builds the TLS configurations for connections between hubs. A hub both dials and accepts, so it needs one as
+    /// client and one as server. Both allow only TLS 1.3, and require a certificate whose key is in the roster, the
+    /// consortium's signed member list.
     pub(crate) fn new(identity: &TlsIdentity, membership: MembershipReader, clock: Clock) -> Result<Self, TlsError> {
+        // A key that does not match our certificate would otherwise show up as an obscure error at the peer.
         check_key_matches(identity)?;
 
+        // Both sides share these parts. The private key stays in its key store (token), which signs for us.
         let provider = Arc::new(build_crypto_provider());
         let time: Arc<dyn TimeProvider> = Arc::new(ClockTime(clock.clone()));
         let key = TokenKey { keys: identity.keys.clone(), name: identity.key.clone() };

@@ -50,8 +50,10 @@ impl PeerVerifier {
         Arc::new(Self { membership })
     }
 
-    /// Checks that the leaf's key belongs to an admitted hub, that the leaf fits our certificate profile, and that
-    /// it chains to the consortium's root. A revoked certificate passes, but is reported.
+    /// Decides during the TLS handshake whether to accept another hub's certificate, `leaf`. A valid certificate is
+    /// not enough: its key must belong to an admitted hub in the roster, the signed member list. It must also fit
+    /// our rules for certificates (the profile), and chain to the consortium's root. A revoked one passes, but is
+    /// reported.
     fn verify_chain(
         &self,
         leaf: &CertificateDer<'_>,
@@ -65,24 +67,26 @@ impl PeerVerifier {
         }
         let certificate = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
 
-        // The roster lookup is a hash and a map; the path costs two signature checks. Cheapest first.
+        // Look the key up first. That is cheap, whereas the chain costs two signature checks.
         let key = SpkiDigest(sha256(&certificate.subject_public_key_info()));
         let member = membership.by_key(&key).ok_or_else(|| certificate_error(CertificateRefused::NotInRoster))?;
         if !member.may_connect() {
             return Err(certificate_error(CertificateRefused::NotAdmitted));
         }
 
-        // The leaf must name this hub's domain, and chain to the consortium's root.
+        // The certificate must name the domain that the roster lists for that hub, and no other.
         let names_member = |names: &SubjectAltName| has_only_dns_name(names, &member.domain);
         let profile = CertificateProfile::new_for_hub(ALL, &names_member);
         let profile_error = |rule| certificate_error(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(profile_error)?;
 
+        // Verify the chain up to a root that is trusted now; the root can be replaced over time.
         let intermediates = membership.trust.complete_chain(intermediates);
         let roots = membership.trust.trusted_roots_at(UnixSeconds(now.as_secs()));
         profile.verify_path_to_root(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
 
-        // Checked after the path, so that a forged certificate cannot trigger this alarm. The hello then limits the session.
+        // Check revocation last, so that a forged certificate cannot raise this alarm. The next stage of the
+        // handshake then limits the peer to roster updates.
         report_if_revoked(&membership, member, Serial::new(certificate.serial()));
         Ok(())
     }

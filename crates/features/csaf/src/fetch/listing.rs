@@ -44,8 +44,9 @@ struct RolieContent {
     src: String,
 }
 
-/// Lists a provider's advisory files that changed on or after `since`, latest first. Reads its feeds or, if it has
-/// none, its directories. Reports unreadable lists, and fails if no list is readable.
+/// Lists the security advisories that a provider, such as a vendor, changed on or after `since`, latest first. A
+/// provider announces its files in lists: JSON feeds or, if it has none, directories with a `changes.csv`. An
+/// unreadable list is noted in `report` and skipped, but the call fails if no list is readable.
 pub(super) async fn list_advisories(
     source: &RemoteProvider<'_>,
     since: Option<Date>,
@@ -66,7 +67,8 @@ pub(super) async fn list_advisories(
             read_directory(source, &list, report).await
         };
 
-        // An incomplete list may hide an advisory's sharing label (TLP), so the listing must know of it.
+        // An advisory without a sharing label (TLP) inherits that of its list. If we missed entries of a strict
+        // list, the same files may look public on another, so remember the gap.
         if may_lack_entries(&result, report.faults - faults_before) {
             listing.mark_incomplete(&list);
         }

@@ -60,7 +60,9 @@ impl CsafFetcher {
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
 
-    /// Runs one fetch. Fails only if the provider is down or throttles requests; advisories fetched until then are kept.
+    /// Downloads a provider's new security advisories, verifies them and publishes them at this hub. Returns a
+    /// summary of what became of the files. One bad file does not fail the run, but a provider that is down or
+    /// throttles requests does. The advisories fetched until then are kept, so the next run need not start over.
     pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
         // Ask the provider what it offers, and leave out what earlier runs have dealt with.
         let source = RemoteProvider::fetch_metadata_and_keys(&self.config).await?;
@@ -86,6 +88,7 @@ impl CsafFetcher {
                     self.add_to_batch(file, document, &mut batch, &mut report).await?;
                 }
                 Err(error) => {
+                    // The counter decides when to test whether the whole provider is down, or only this file.
                     outcome = handle_failed_download(source, &file, error, &mut outages_in_a_row, &mut report).await
                 }
             }

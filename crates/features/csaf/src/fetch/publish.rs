@@ -84,7 +84,8 @@ enum RevisionStatus {
 
 impl CsafFetcher {
     /// Adds a downloaded security advisory to the batch that awaits publication, if it is a new revision and this
-    /// provider may change it. Other files are recorded in `report` as refused, deferred or skipped.
+    /// provider may change it: one vendor must not overwrite another's advisory. May first publish the batch to
+    /// make room. Other files are recorded in `report` as refused, deferred or skipped.
     pub(super) async fn add_to_batch(
         &self,
         file: ListedAdvisory,
@@ -98,13 +99,14 @@ impl CsafFetcher {
             Err(reason) => return Ok(self.refuse_file(&file, &reason, report)?),
         };
 
-        // An advisory without a TLP gets that of its list, which is unsafe while a stricter list may also contain
-        // it.
+        // An advisory without a sharing label (TLP) inherits that of the provider's list in which we found it. If a
+        // stricter list was unreadable, it may be on that one too, so leave it for a later run.
         if label.is_none() && file.is_label_in_doubt {
             report.record_failure(&file.url, "no TLP stated: deferred until the stricter TLP feeds can be read");
             return Ok(());
         }
 
+        // Fingerprint the content and label, to notice if the provider later changes them silently.
         let revision = RevisionRecord::new(&advisory, &document, label.or(file.label));
         let uuid = advisory.uuid();
 
@@ -115,14 +117,21 @@ impl CsafFetcher {
 
         // Compare the advisory with the revision that the hub already has.
         match self.claim_revision(&advisory).map_err(|error| FetchError::Paused(error.message))? {
+            // Not seen before, and now reserved for this provider.
             RevisionStatus::New => batch.add(uuid, PendingAdvisory { file, document, revision }),
+
+            // We have this revision, so the file should be unchanged.
             RevisionStatus::Current => self.detect_change_without_revision(&file, uuid, &revision, report)?,
+
+            // Outdated, withdrawn, or owned by somebody else.
             RevisionStatus::Other => self.skip_file(&file, report)?,
         }
         Ok(())
     }
 
-    /// Detects a file that changed without a new revision. It cannot be published: a version must be identical at every hub.
+    /// Handles an advisory that was downloaded again under a revision number that we have already published. An
+    /// identical file is skipped. If the provider has silently edited it, that is reported as a failure: the edit
+    /// cannot be published, because a version must be identical at every hub.
     fn detect_change_without_revision(
         &self,
         file: &ListedAdvisory,
@@ -131,12 +140,12 @@ impl CsafFetcher {
         report: &mut FetchSummary,
     ) -> Result<(), StoreError> {
         let Some(published) = self.state.get(&revision.row)? else {
-            // Earlier releases recorded no digest.
+            // Older releases of this program stored nothing to compare with. Take this file as the reference.
             self.state.set(&revision.row, &revision.value)?;
             return self.skip_file(file, report);
         };
 
-        // A record is the rank of the TLP, in one byte, followed by the file's digest.
+        // A record is one byte for the sharing label (TLP; higher is stricter), followed by the file's hash.
         let has_stricter_tlp = revision.value.first() > published.first();
         let has_same_content = revision.value.get(1..) == published.get(1..);
 
@@ -150,6 +159,7 @@ impl CsafFetcher {
             return self.skip_file(file, report);
         }
 
+        // The content differs. Report that once, and do not download this file again until it changes.
         report.record_failure(&file.url, "it changed without a new revision, so the hub keeps the earlier content");
         self.mark_processed(file)
     }

@@ -56,17 +56,21 @@ pub(super) struct RemoteProvider<'a> {
 }
 
 impl<'a> RemoteProvider<'a> {
-    /// Downloads the provider's metadata and OpenPGP keys. Fails without a usable key, unless `allow_unsigned` is
-    /// set.
+    /// Prepares to fetch security advisories from a provider, such as a vendor: downloads its metadata file and the
+    /// OpenPGP keys with which its advisories will be verified. Fails without a usable key, unless `allow_unsigned`
+    /// is set.
     pub(super) async fn fetch_metadata_and_keys(config: &'a SourceConfig) -> Result<Self> {
         // A URL without a path names a server, which keeps its metadata at the well-known location.
         let is_server = config.url.path() == "/";
         let url = resolve_link(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
+
+        // For a provider that requires a login, the key file holds the `Authorization` header.
         let authorization = match &config.key_file {
             Some(path) => Some(read_authorization(path)?),
             None => None,
         };
 
+        // Downloading needs a provider value, so start with one that has no keys or locations yet.
         let mut source = Self {
             config,
             authorization,

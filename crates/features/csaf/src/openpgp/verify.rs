@@ -227,11 +227,16 @@ impl<'a> Signature<'a> {
         RsaPublicKeyComponents { n, e }.verify(parameters, message, &value).map_err(|_| Mismatch)
     }
 
-    /// Verifies an Ed25519 or ECDSA signature. `key` is positioned at the curve's OID.
+    /// Verifies this OpenPGP signature over `message` with an Ed25519 or ECDSA public key. `key` reads the key's
+    /// packet, and is positioned at the curve's identifier (OID). Fails with `Mismatch` for a wrong signature, and
+    /// with `Unsupported` for any other combination of algorithm, curve and hash.
     fn verify_elliptic_curve(&self, algorithm: u8, mut key: PacketReader<'_>, message: &[u8]) -> Result<(), PgpError> {
+        // The packet continues with the OID, after a one-byte length, and then the public point.
         let curve = key.read_length_prefixed(1).map_err(|_| Unsupported)?;
         let point = key.read_multiprecision_integer().map_err(|_| Unsupported)?;
 
+        // OpenPGP stores a signature as two integers without leading zeros. The verifier wants each padded to the
+        // size of the curve: 32 bytes, or 48 for P-384.
         let result = match (algorithm, curve, self.hash) {
             (EDDSA, ED25519_OID, SHA_256 | SHA_384 | SHA_512) => {
                 // In OpenPGP, EdDSA signs the hash of the message, and the key has a prefix byte.

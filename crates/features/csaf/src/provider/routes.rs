@@ -173,14 +173,19 @@ async fn serve_file(
     response
 }
 
-/// Runs `work` on a blocking thread, with the permissions of `caller` or of the public.
+/// Answers an HTTP request for security advisories (CSAF): runs `work` on a blocking thread, and hands it a
+/// catalogue of only those advisories that `caller` may read. A `caller` of `None` is the anonymous public.
 async fn run_with_catalogue(
     provider: Arc<CsafProvider>,
     caller: Option<Caller>,
     work: impl FnOnce(&CsafProvider, &AdvisoryCatalogue<'_>) -> ProviderResult + Send + 'static,
 ) -> ProviderResult {
     let access = provider.access.clone();
+
+    // The strictest sharing label to serve: the public gets only public advisories, and nobody gets TLP:RED.
     let ceiling = if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear };
+
+    // Wrap `work` so that it sees only advisories, and has the OpenPGP key that signs them.
     let work = move |reader: &Reader<'_>| {
         let reader = reader.clone().restrict_to_format(CSAF_MEDIA_TYPE);
         work(
@@ -189,6 +194,7 @@ async fn run_with_catalogue(
         )
     };
 
+    // Run it with a reader that applies the sharing rules for this caller and this kind of export.
     let mut response = read_as_caller(
         &access,
         caller,
@@ -201,7 +207,9 @@ async fn run_with_catalogue(
     Ok(response)
 }
 
-/// Generates the file at `path`. Returns `None` if there is no such file for this reader.
+/// Generates one file of the directory tree from which clients download security advisories. The tree has a
+/// directory for each sharing label (TLP). `path` is relative to its root, and `base` is the root's URL, for links.
+/// Returns `None` if there is no such file for this reader.
 fn render_file(
     provider: &CsafProvider,
     catalogue: &AdvisoryCatalogue<'_>,
@@ -209,10 +217,11 @@ fn render_file(
     path: &str,
 ) -> Result<Option<Response>, HttpError> {
     let Some((directory, file)) = path.split_once('/') else {
+        // The root holds only the provider's metadata and public key.
         return Ok(render_root_file(provider, catalogue, base, path));
     };
 
-    // A directory above the reader's TLP ceiling looks like one that does not exist.
+    // A directory with a stricter label than the reader may see looks like one that does not exist.
     let visible = DIRECTORIES.iter().find(|(name, tlp, _)| *name == directory && *tlp <= catalogue.ceiling);
     let Some(&(_, tlp, _)) = visible else { return Ok(None) };
 

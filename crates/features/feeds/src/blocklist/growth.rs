@@ -20,8 +20,10 @@ pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
 /// get about the same limit.
 const GROWTH_LIMIT_DIVISOR: usize = 2;
 
-/// Keeps one source from flooding the block lists: marks each of its objects as listed, waiting for an operator, or
-/// rejected. `find_base` loads an object's last accepted version into [`BlockListObject::base`].
+/// Keeps one source (a publishing hub) from flooding the block lists, for example after a faulty import. Marks each
+/// of its `objects` as listed, rejected, or waiting for an operator because it exceeds the daily limit of new
+/// values. `decisions` is what operators have accepted or rejected so far. `find_base` loads an object's last
+/// accepted version into [`BlockListObject::base`].
 pub(super) fn apply_growth_limit(
     objects: Vec<&mut BlockListObject>,
     decisions: &SourceDecisions,
@@ -52,6 +54,8 @@ pub(super) fn apply_growth_limit(
     for object in &mut undecided {
         find_base(object)?;
     }
+
+    // Admit the objects in queue order. Those that do not fit within the limit must wait.
     undecided.sort_by_key(|object| object.queue_position());
     mark_waiting_objects(&accepted, undecided, decisions);
     Ok(())

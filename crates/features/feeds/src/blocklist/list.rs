@@ -74,6 +74,7 @@ impl PrefixedRow {
 impl MergedBlockList {
     /// Merges the values (such as addresses and domains) of the objects in `parts` into one block list. Several
     /// objects may report the same value; it is listed if their reports together pass `filter` at the time `now`.
+    /// `guard` is the allowlist of harmless values, and `grouper` tells which reports count as one source.
     pub(super) fn new<'a>(
         parts: impl Iterator<Item = &'a BlockListObject>,
         filter: &BlockListFilter,
@@ -92,6 +93,7 @@ impl MergedBlockList {
         let mut builder = BlockListBuilder::new(&parts, filter, now);
         let mut candidates = Vec::new();
         for reports in sorted.chunk_by(|a, b| a.compare_values(b, &parts, filter).is_eq()) {
+            // Only for speed: bring the next rows into the processor's cache.
             builder.prefetch_rows(&sorted, reports.len());
             candidates.clear();
             candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));

@@ -74,8 +74,10 @@ impl ViewRefreshInputs<'_> {
         Ok((object, disputed))
     }
 
-    /// Works out how sightings change the report of each row in `table`. A sighting is an organisation's feedback
-    /// that it has seen a value, or that the value is a false positive.
+    /// Works out how feedback changes the block list values of one object. Each row of `table` is a value, such as
+    /// an address, with a report from which it is scored. A sighting is an organisation's feedback that it has seen
+    /// the value, or that it is a false positive. Returns the changed reports: those for everybody, and those for
+    /// single organisations.
     fn compute_sighting_effects(
         &self,
         handle: &ObjectHandle,
@@ -88,6 +90,8 @@ impl ViewRefreshInputs<'_> {
         }
 
         for (row_index, row) in table.rows.iter().enumerate() {
+            // Combine the feedback on this object with the false positives that are remembered for the value
+            // itself.
             let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
             self.false_positives.add_to_sightings(&mut sightings, self.reader, table.text(row));
 
@@ -124,7 +128,9 @@ impl ViewRefreshInputs<'_> {
         Ok(())
     }
 
-    /// Sets `part.base` to the object's last accepted version, against which its growth is measured.
+    /// Sets `part.base` to the object's last version that was accepted for the block lists. A hub may add only so
+    /// many new values a day, and this baseline says which are new: an event that grows from 100 to 105 addresses
+    /// adds five. `source` holds the operator's decisions on the publishing hub.
     fn load_last_accepted_version(
         &self,
         part: &mut BlockListObject,
@@ -137,16 +143,19 @@ impl ViewRefreshInputs<'_> {
             return Ok(());
         }
 
-        // Search the object's history for the last version that the decisions accept.
+        // Search the object's history for when its first unaccepted version arrived, and for the last accepted one.
         let versions = self.list_unwithdrawn_versions(&uuid)?;
         let arrival = self.find_first_unaccepted_arrival(part, &versions, source)?;
         let accepted = find_last_accepted(versions, &uuid, source);
         let version = accepted.as_ref().map(|handle| handle.object);
 
-        // The earlier comparison still holds if it was made with the same version.
+        // Find which current values the accepted version had too (`has_row`).
         let (has_row, replaceable) = match (part.base.take(), accepted) {
+            // The baseline is the same as last time, so the earlier comparison still holds.
             (Some(previous), _) if previous.version == version => (previous.has_row, previous.replaceable),
             (_, Some(handle)) => self.compare_with_accepted(&part.table, &handle)?,
+
+            // No version was ever accepted, so every value is new.
             (_, None) => (Box::default(), 0),
         };
 

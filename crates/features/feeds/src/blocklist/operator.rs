@@ -266,8 +266,9 @@ fn list_waiting_versions(parts: &[&BlockListObject]) -> Vec<(ObjectUuid, u64)> {
     waiting.map(|part| (part.table.object.uuid, part.stored)).collect()
 }
 
-/// Records an operator's decision on the source `hub`, whose objects were held back because it grew too fast.
-/// `waiting` has the UUID and storage time of each such object.
+/// Records an operator's decision on a `hub` whose objects were kept off the block lists because it added too many
+/// values at once. `waiting` has the UUID and storage time of each such object. Acceptance is recorded as a time:
+/// whatever was stored until then is accepted, unless it is listed as rejected.
 fn record_action(
     decisions: &mut GrowthDecisions,
     hub: &HubId,
@@ -279,7 +280,10 @@ fn record_action(
     let source = decisions.source_mut(hub);
 
     match action {
+        // Accept what is waiting. Earlier rejections stay.
         GrowthAction::Accept => source.accept_until(now),
+
+        // Accept everything, including what was rejected before.
         GrowthAction::AcceptRejected => {
             source.rejected.clear();
             source.accept_until(now);
@@ -289,9 +293,11 @@ fn record_action(
             for (uuid, stored) in waiting {
                 source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
             }
-            // Exclude the current second, in which unreviewed objects may still arrive.
+            // Accept the rest, except for the current second, in which unreviewed objects may still arrive.
             source.accept_until(now.saturating_sub(1));
         }
+
+        // Change how many new values the hub may add in a day.
         GrowthAction::Limit(limit) => source.limit = limit,
     }
 }

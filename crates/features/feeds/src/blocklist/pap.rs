@@ -25,8 +25,9 @@ pub(super) struct PapExclusionCheck<'a> {
 }
 
 impl PapExclusionCheck<'_> {
-    /// Looks for an object, stored at or after `since`, whose usage restriction (PAP label) keeps it off the block
-    /// lists. `earlier` is the result of the previous search: while it holds, only changed objects are searched.
+    /// Helps to explain an empty block list: looks for one object, stored at or after `since`, whose usage
+    /// restriction (PAP label) forbids blocking its values. Clients poll often, so the result is passed back in as
+    /// `earlier`: while it holds, only changed objects are searched.
     pub(super) fn search_withheld(
         &self,
         reader: &Reader<'_>,
@@ -36,6 +37,8 @@ impl PapExclusionCheck<'_> {
         // The earlier result is void if the list of known benign values (the guard) has changed.
         let guard_generation = self.guard.generation();
         let earlier = earlier.filter(|finding| finding.guard_generation == guard_generation);
+
+        // `checkpoint` is where the next search resumes. `changed` is `None` if everything must be checked again.
         let (checkpoint, changed) = reader.find_changes_since(earlier.as_ref().map(|finding| &finding.checkpoint))?;
 
         let withheld = match (changed, earlier.and_then(|finding| finding.withheld)) {
@@ -50,7 +53,7 @@ impl PapExclusionCheck<'_> {
                 self.find_first_withheld(reader, since, handles)?
             }
 
-            // There is no usable earlier result.
+            // There is no usable earlier result. Search only the newest objects, as the answer is just a hint.
             _ => {
                 let newest = reader.without_pap().list_newest(SEARCHED_MAX)?;
                 self.find_first_withheld(reader, since, newest.into_iter().map(|object| Ok(object.handle)))?

@@ -68,9 +68,12 @@ impl BlockListResponse<'_> {
         notices
     }
 
-    /// Returns notices that tell the client why its block list has no entries.
+    /// Returns sentences that tell the client why its block list has no entries, such as "Values that are known as
+    /// benign: 3." They let a firewall's administrator tell a filter that is too strict from a lack of data.
     fn explain_empty_list(&self) -> Vec<String> {
         let mut notices = vec!["The list is empty.".to_owned()];
+
+        // A usage restriction (PAP label) may allow reading a value, but forbid blocking it.
         if self.is_withheld_by_pap {
             notices.push(PAP_NOTICE.to_owned());
         }
@@ -88,7 +91,8 @@ impl BlockListResponse<'_> {
             push_count_notice(&mut notices, self.list.counts.get(outcome), reason);
         }
 
-        // If nothing was excluded or is waiting, there was nothing to list in the first place.
+        // If we still have only the opening sentence, and no value awaits the operator's approval, there was
+        // nothing to list in the first place.
         let is_unexplained = notices.len() == 1 && self.list.counts.get(Outcome::Waiting) == 0;
         if is_unexplained {
             notices.push(

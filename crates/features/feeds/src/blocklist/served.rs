@@ -50,9 +50,9 @@ impl Segment {
 }
 
 impl ServedBlockList {
-    /// Adapts the `shared` block list to one organisation, which may have disputed some values as false positives.
-    /// The result refers to the unchanged ranges of `shared` instead of copying them. `shared` must have been built
-    /// from `view` in its current state.
+    /// Adapts the `shared` block list to one organisation, which may have disputed some values as false positives,
+    /// such as the address of its own supplier. The result refers to the unchanged ranges of `shared` instead of
+    /// copying them. `shared` must have been built from `view`, the cache of usable objects, in its current state.
     pub(super) fn new(
         shared: Arc<MergedBlockList>,
         view: &BlockListView,
@@ -64,13 +64,16 @@ impl ServedBlockList {
         let filter = &shared.filter;
         let mut counts = shared.counts.clone();
 
-        // Judge each disputed value again, and collect the entries that differ from the shared list.
+        // Judge each disputed value without and with the organisation's feedback, and collect the differences. The
+        // map is sorted like the list: by rank, then by value.
         let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<String>>::new();
         for (key, mut reports) in collect_disputed_values(view, organisation, filter) {
             // Use the time at which the list was built, to find the value under the rank that it had then.
             let before =
                 Verdict::decide_and_retain_entries(&mut reports.shared, filter, guard, grouper, shared.valid.start);
             let after = Verdict::decide_and_retain_entries(&mut reports.own, filter, guard, grouper, now);
+
+            // Keep the statistics of listed and excluded values in step.
             counts.remove(before.outcome);
             counts.add(after.outcome);
 
@@ -82,6 +85,7 @@ impl ServedBlockList {
             }
         }
 
+        // Alternate between ranges of the shared list and the organisation's own entries.
         let segments = splice_replacements(&shared, replacements);
         Self { len: segments.iter().map(Segment::len).sum(), truncated: 0, shared, segments, counts }
     }

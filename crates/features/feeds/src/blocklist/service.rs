@@ -75,8 +75,9 @@ impl BlockLists {
         }
     }
 
-    /// Builds the block list for the reader's organisation. `view` caches the objects that the reader may use for
-    /// blocking, and is brought up to date first.
+    /// Builds the list of addresses, domains and other values that the reader's organisation should block.
+    /// Firewalls poll often, so two things are cached: `view` holds the objects that the reader may use for
+    /// blocking, and is brought up to date first; `self.cache` holds the lists that were merged from it.
     fn build_list_from_view(
         &self,
         view: &mut BlockListView,
@@ -96,16 +97,21 @@ impl BlockLists {
             self.cache.drop_lists(client, previous_digest);
         }
 
+        // A full view drops old objects. Refuse a request that reaches back to them, as its list would be
+        // incomplete.
         let now = self.now();
         check_view_covers(view, filter.earliest_time(now))?;
 
-        // Reuse the shared list if it is cached, and apply the organisation's own disputes on top.
+        // Take the common list from the cache, or merge it now.
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
         let mut grouper = shared_reader.source_grouper();
         let merge = || MergedBlockList::new(view.parts.values(), filter, &guard, &mut grouper, now);
         let shared_list = self.cache.get_or_build_list(key, now, merge);
+
+        // Adjust it for the values that this organisation has reported as false positives.
         let list = ServedBlockList::new(shared_list, view, &reader.principal().organisation, &guard, &mut grouper, now);
 
+        // Remember since when this hub's block lists have been in use.
         if list.len > 0 {
             self.record_first_use(now)?;
         }

@@ -163,8 +163,9 @@ fn assess_released<S>(
     assess_reports(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
 }
 
-/// Returns the reason, if any, to keep a value off the block list regardless of the time. `candidates` are all
-/// reports of that value; the unwanted and benign ones are removed.
+/// Returns the reason, if any, to keep a value such as an address off the block list regardless of the time.
+/// `candidates` are all reports of that value; those that the client did not ask for and the harmless ones are
+/// removed. `None` means that the value passes these checks, though its age or score may still exclude it.
 fn find_static_exclusion<S>(
     candidates: &mut Vec<Candidate<'_, S>>,
     filter: &BlockListFilter,
@@ -180,14 +181,15 @@ fn find_static_exclusion<S>(
     candidates.retain(|candidate| !candidate.is_benign);
     let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
 
-    // A URL may match too much once its scheme is removed.
+    // Some firewalls want URLs without `https://`. Such an entry may match far more than the original URL.
     if filter.strips_scheme(first.row)
         && schemeless::is_unsafe_firewall_entry(filter.entry_text(&first.part.table, first.row), guard)
     {
         return Some(Outcome::UnsafeWithoutScheme);
     }
 
-    // At least one report must be neither rejected by the operator nor waiting for a decision.
+    // When a hub suddenly adds very many values, its reports wait for the operator to accept or reject them. At
+    // least one report must be neither rejected nor waiting.
     if candidates.iter().all(|candidate| candidate.listing_status == ListingStatus::Rejected) {
         return Some(Outcome::Rejected);
     }

@@ -148,7 +148,9 @@ impl BlockListView {
         self.index.get_or_init(|| ValueIndex::new(self.parts.values()))
     }
 
-    /// Loads `handles`, and removes the objects in `outdated` that are not among them. Returns whether the view may have changed.
+    /// Updates this view, the in-memory copy of the objects from which block lists are built. Loads the stored
+    /// objects that `handles` refer to, and removes those in `outdated` that are not among them, such as withdrawn
+    /// ones. Returns whether the view may have changed.
     fn reload(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
@@ -157,6 +159,8 @@ impl BlockListView {
     ) -> Result<bool, ServiceError> {
         let mut handles = handles.fuse();
         let mut is_changed = false;
+
+        // Work in batches. Taking one fails if the request has been cancelled.
         loop {
             let mut batch = take_batch(&mut handles, inputs)?;
             if batch.is_empty() {
@@ -166,6 +170,7 @@ impl BlockListView {
             // Load the objects that are recent enough for this view, and strike them off the outdated set.
             batch.retain(|handle| handle.stored.0 >= self.complete_since);
             inputs.tables.for_each_table(inputs.reader, batch, |handle, table| {
+                // `table` has the object's values to block. If it is `None`, the object leaves the view.
                 outdated.remove(&handle.object.uuid);
                 is_changed |= self.replace_object(inputs, handle, table)?;
                 Ok(())

@@ -33,14 +33,17 @@ pub(crate) struct ListConnector {
 }
 
 impl Connector for ListConnector {
-    /// Downloads the list and, if it has changed, publishes it as the next edition.
+    /// Polls a list of indicators at a URL, such as a public list of botnet addresses. If it has changed, publishes
+    /// it as the next edition, a full copy that replaces the previous one. `Idle` tells the scheduler that nothing
+    /// is left to do until the next poll.
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         // Public servers limit downloads, so do not spend one on an edition that cannot go out.
         self.publisher.check_ready().map_err(|reason| Problem::new(format!("the hub cannot publish: {reason}")))?;
         let query = self.config.to_publish_query();
         let retain_s = self.publisher.resolve_parameters(&query)?.retain_s;
 
-        // Download the list, unless the HTTP validators (`ETag`, `Last-Modified`) show that it is unchanged.
+        // Download the list, unless the HTTP validators in `conditions` (`ETag`, `Last-Modified`) show that it is
+        // unchanged. Drop them now and then, because even an unchanged list must be renewed before it expires.
         let now = self.hub.now().0;
         if now >= self.conditions_expire {
             self.conditions.clear();
@@ -61,7 +64,7 @@ impl Connector for ListConnector {
         }
         self.handle.set_item_problem(None);
 
-        // Make the next downloads conditional.
+        // Make the next downloads conditional, until well before the edition's retention period (`retain_s`) ends.
         self.remember_validators(&download.headers);
         self.conditions_expire = now + compute_validator_lifetime(retain_s);
         Ok(StepProgress::Idle)

@@ -105,12 +105,14 @@ pub(crate) async fn post(
     params: Result<Query<EditionParams>, QueryRejection>,
     body: Body,
 ) -> Result<Json<EditionReceipt>, HttpError> {
+    // Some accounts may only submit documents for an operator's approval, which feeds do not support.
     if !caller.publishes {
         return Err(HttpError::forbidden(
             "A feed needs an account that may publish without review. Ask the hub's operator.",
         ));
     }
 
+    // The query string has the publishing options, such as the sharing label. The body is the list itself.
     let Query(params) = params.map_err(|error| HttpError::bad_request(error.body_text()))?;
     let query = params.into_publish_query(name);
 
@@ -121,16 +123,21 @@ pub(crate) async fn post(
 
     // In a task of its own, so that a client that disconnects cannot keep a publish out of the access log.
     let published = cresset_tasks::spawn(publish_uploaded_list(context, caller, list, query)).await;
+
+    // The outer error means that the task itself failed; the inner result is that of publishing.
     published.map_err(|error| HttpError::internal(&error))?.map(Json)
 }
 
-/// Publishes an uploaded list for the caller's organisation, and reports what became of it.
+/// Publishes an uploaded list of indicators, such as today's phishing domains, for the caller's organisation.
+/// Returns a receipt that says whether it went out, and how many values were added, dropped and kept compared with
+/// the previous upload. A dry run only counts them.
 async fn publish_uploaded_list(
     context: GatewayContext,
     caller: Caller,
     list: Vec<u8>,
     query: PublishQuery,
 ) -> Result<EditionReceipt, HttpError> {
+    // Wait for a turn: the number of simultaneous imports is limited.
     let _permit = IMPORTS.acquire().await;
 
     // The whole list becomes one object, which replaces the feed's previous version (edition).
@@ -148,9 +155,12 @@ async fn publish_uploaded_list(
     // Sum up the outcome in one word for the client.
     let reason = object.not_released.map(|unreleased| unreleased.reason);
     let state = match response.hold {
+        // The hub delays the publish, so that it can still be cancelled.
         Some(_) => "on-hold",
         None if is_dry_run => "planned",
         None if unchanged => "unchanged",
+
+        // No other hub gets the list, and `reason` says why.
         None if reason.is_some() => "not-released",
         None => "published",
     };

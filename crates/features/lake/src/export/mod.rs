@@ -84,19 +84,25 @@ struct LakeUpdateRun<'a> {
 }
 
 impl LakeExporter<'_> {
-    /// Brings the lake (a set of Parquet files, listed in a manifest) up to date with the hub's change feed as far
-    /// as `head`, which must have been read before this call. `cache` carries the lake's state from one update to
-    /// the next.
+    /// Updates the lake, a set of Parquet files with what one account may see, and returns its row counts. The
+    /// manifest is the lake's table of contents. `head` is how far to go in the hub's list of changes, and must
+    /// have been read before this call. `cache` carries the lake's state from one update to the next, so that only
+    /// changes are examined.
     pub(crate) fn export_changes(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         // The cache is put back only on success, so the update after a failure starts from the manifest.
         let cached = cache.0.take();
         let OpenedLake { manifest, manifest_bytes, account } = self.open_lake()?;
+
+        // The reader counts as cancelled once `request` is dropped, so keep that alive to the end.
         let request = Arc::new(());
         let reader = self.create_reader(&account, &request);
 
-        // A changed manifest means that the lake was emptied, restored or remounted.
+        // Discard the cache if the manifest is not as we left it: the lake was emptied, restored or remounted.
         let cached =
             cached.filter(|(state, _)| state.manifest_bytes == manifest_bytes && state.account == manifest.account);
+
+        // Ask which objects have changed since the last update. `None` means that any may have, as under a new
+        // policy.
         let (checkpoint, changed) = reader.find_changes_since(cached.as_ref().map(|(_, checkpoint)| checkpoint))?;
 
         // The cached state is of use only if it is known which objects have changed.
@@ -112,6 +118,7 @@ impl LakeExporter<'_> {
         let update = LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint };
         update.rescan_and_rewrite_parts(&mut state, changed, head)?;
 
+        // Remember how far we got, for the next update.
         let summary = state.summary();
         cache.0 = Some((state, checkpoint));
         Ok(summary)
@@ -204,8 +211,10 @@ impl LakeExporter<'_> {
 }
 
 impl LakeUpdateRun<'_> {
-    /// Rescans the changed parts, adds parts up to `head`, and rewrites the files that are out of date. `changed`
-    /// is `None` if any object may have changed.
+    /// Makes the exported Parquet files match what the account may see now. The hub's history of changes is cut
+    /// into consecutive parts, each with its own files, so that one edit does not rewrite everything. Rescans the
+    /// parts with `changed` objects (all, if that is `None`), adds parts up to the position `head`, and rewrites
+    /// the outdated files.
     fn rescan_and_rewrite_parts(
         &self,
         state: &mut LakeState,
@@ -213,20 +222,22 @@ impl LakeUpdateRun<'_> {
         head: Cursor,
     ) -> Result<(), LakeError> {
         let target = self.exporter.target;
-        // Delete the files that belong to no part.
+        // Keep the files of every known part, which deletes just the stray ones.
         state.retain_files(target, |_| true)?;
 
+        // Work out what each part should now contain. Nothing is written yet.
         self.rescan_changed_parts(state, changed)?;
         self.append_parts(state, head)?;
 
-        // Merging leaves files without a part. They are deleted before writing, so that no row exists twice.
+        // Combine small parts. Their leftover files are deleted before writing, so that no row exists twice.
         state.parts = plan::merge_small_parts(std::mem::take(&mut state.parts), self.exporter.part_weight);
         let result = state.retain_files(target, |_| true).and_then(|()| self.write_outdated_parts(state));
 
         if let Err(error) = &result
             && !matches!(error, LakeError::Interrupted | LakeError::Outdated)
         {
-            // Withdrawn data must be deleted even if a full target rejects the replacement files. Report only the first error.
+            // Writing has failed, perhaps on a full disk. Withdrawn data must still go, so delete the files that
+            // may contain some (stale parts). Report only the first error.
             let _ = state.retain_files(target, |part| !part.is_stale);
         }
         result
@@ -270,8 +281,9 @@ impl LakeUpdateRun<'_> {
         Ok(part.scan(&self.scanner, weight_max)?)
     }
 
-    /// Replaces the files of every part that is out of date. A part is a range of the change feed with one file for
-    /// each table; the manifest records a fingerprint of what those files contain.
+    /// Rewrites the exported Parquet files that no longer match the hub's data, in an order that survives a crash.
+    /// A part is a range of the hub's history, with one file for each table. The manifest, the export's table of
+    /// contents, records a fingerprint of each part's content; a part without one is written again.
     fn write_outdated_parts(&self, state: &mut LakeState) -> Result<(), LakeError> {
         let LakeExporter { context, target, .. } = *self.exporter;
 
@@ -283,8 +295,11 @@ impl LakeUpdateRun<'_> {
             pending.push((position, scope, part.after, part.until));
         }
         state.save_manifest(target, &context.access)?;
+
+        // Every table has a file without rows, so that it can be queried even when it has no data.
         state.write_missing_empty_files(target)?;
 
+        // Then write each part. `scope` says whether all of its tables are outdated, or only the sightings.
         let mut last_saved = Instant::now();
         for (position, scope, after, until) in pending {
             let rendered = self.render_part(scope, after, until)?;

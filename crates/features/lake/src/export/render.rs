@@ -63,7 +63,9 @@ impl ParquetRenderer<'_> {
         Ok(RenderedPart { files: files.finish()?, objects, sightings })
     }
 
-    /// Decrypts one object and adds its rows to `batch`. Returns the fingerprints of the rows that were added.
+    /// Decrypts one stored object, such as a MISP event, and adds it to `batch` as table rows for export, along
+    /// with its sightings (reports that its values were seen). Returns fingerprints of the added rows, by which a
+    /// later update tells whether the files are still current. They are zero if the object is skipped.
     fn add_object_rows(&self, batch: &mut RowBatch<'_>, member: &LakeObject) -> Result<Fingerprints, LakeError> {
         if self.stop.is_cancelled() {
             return Err(LakeError::Interrupted);
@@ -75,7 +77,8 @@ impl ParquetRenderer<'_> {
             return Ok(Fingerprints::default());
         }
 
-        // An embargo or a retention limit may have ended since the scan; the next update then finds the difference.
+        // The grant says which parts of the object may be read. It may have changed since `member` was selected, if
+        // an embargo or retention period has ended. Skip the object then; the next update finds the difference.
         let opened = match self.scanner.reader.open_uncached(&member.current.handle)? {
             Some(opened) if opened.grant().digest() == member.current.grant => opened,
             _ => return Ok(Fingerprints::default()),

@@ -74,7 +74,9 @@ impl FeedScanner<'_> {
         Ok(scanned)
     }
 
-    /// Adds the objects of one page of the change feed to `scanned`. Breaks once their size reaches `weight_max`.
+    /// Collects objects for one set of export files. `rows` is a page of the hub's ordered list of changes: its
+    /// objects are added to `scanned`, whose end position advances with them. Returns `Break` once their total size
+    /// (weight) reaches `weight_max`, and `Continue` if there is room for the next page.
     fn add_feed_page_objects(
         &self,
         rows: &[(Cursor, ObjectHandle)],
@@ -82,19 +84,22 @@ impl FeedScanner<'_> {
         seen: &mut BTreeSet<ObjectUuid>,
         scanned: &mut ScannedRange,
     ) -> Result<ControlFlow<()>, StoreError> {
-        // Load the objects in parallel, then take them in feed order.
+        // Load the objects in parallel, then take them in order. Holding `_prefetch` only speeds up the reads.
         let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
         let _prefetch = self.context.access.prefetch(&uuids);
         let results = threads::map_in_parallel(rows, |(_, stored)| self.load_current_object(stored));
 
         for ((cursor, stored), result) in rows.iter().zip(results) {
             scanned.until = *cursor;
+
+            // Skip versions that are no longer current, and objects that were already counted.
             let Some((weight, member)) = result? else { continue };
             if !seen.insert(stored.object.uuid) {
                 continue;
             }
 
-            // A hidden object adds no member, but its weight counts: a policy change can make it visible.
+            // `member` is `None` if the account may not see the object. Its weight still counts, because a policy
+            // change can make it visible.
             scanned.weight += weight;
             scanned.members.extend(member);
             if scanned.weight >= weight_max {

@@ -57,9 +57,10 @@ impl LakeState {
         Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, manifest_bytes: None, files_written: 0 })
     }
 
-    /// Rebuilds the export's parts (consecutive ranges of the change feed) from the entries of its manifest, up to
-    /// the first entry that is invalid or out of order. `files` has the table and part number of each existing
-    /// file.
+    /// Works out what an earlier export has written, so that it can be continued. An export consists of numbered
+    /// parts, each covering the next range of the hub's history. `entries` describes them as saved in its index
+    /// file (manifest); `files` has the table and part number of each file that really exists. Returns the parts up
+    /// to the first entry that is invalid or out of order.
     fn restore_parts(
         entries: Vec<ManifestPart>,
         files: &BTreeSet<(Table, u64)>,
@@ -70,8 +71,10 @@ impl LakeState {
         let mut previous_number = EMPTY;
 
         for mut entry in entries {
-            // A cursor from before a restore of the hub no longer decodes.
+            // A position that was saved before the hub was restored from a backup no longer decodes.
             let Some(end) = access.decode_cursor(&entry.until)? else { break };
+
+            // Both the numbers and the end positions must increase from part to part.
             let has_valid_number = (previous_number + 1..u64::from(u32::MAX)).contains(&entry.number);
             if end <= previous_end || !has_valid_number {
                 break;
@@ -83,6 +86,7 @@ impl LakeState {
                 entry.objects = None;
             }
 
+            // Each part begins where the one before it ended.
             previous_number = entry.number;
             parts.push(LakePart::new(previous_end, end, entry));
             previous_end = end;
@@ -128,7 +132,9 @@ impl LakeState {
         Ok(())
     }
 
-    /// Replaces the files of the part at `position` with `rendered`, and updates its manifest entry in memory.
+    /// Writes the newly `rendered` Parquet files of one part of the export (a range of the hub's history) over its
+    /// old ones. `position` is the part's index in `self.parts`. Also updates `written`, the record of what its
+    /// files contain, but only in memory: the caller saves it in the export's manifest.
     pub(super) fn replace_part_files(
         &mut self,
         target: &dyn LakeTarget,
@@ -150,7 +156,8 @@ impl LakeState {
         }
 
         if let Some(part) = self.parts.get_mut(position) {
-            // Retry an unreadable object only when its part is next scanned, not on every update.
+            // Treat what was written as what is expected, so that the part counts as current. An object that was
+            // unreadable is then retried only when the part is next scanned, not on every update.
             part.objects = written.objects.unwrap_or_default();
             part.sightings = rendered.sightings;
             part.written = written;

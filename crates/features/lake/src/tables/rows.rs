@@ -289,7 +289,9 @@ impl<'a> ObjectRowBuilder<'a> {
         self.push_row(batch, Table::Alerts, (self.current, first.shared_at()), &marking, &cells)
     }
 
-    /// Adds a row: the common columns, then the table's own.
+    /// Adds one row about this object to an exported `table`. Every row starts with the same columns, which say
+    /// where it came from and how it may be handled; `table_cells` are the table's own. `marking` has the handling
+    /// rules of the row's content, such as who may see it (TLP) and what they may do with it (PAP).
     fn push_row(
         &mut self,
         batch: &mut RowBatch<'_>,
@@ -298,14 +300,16 @@ impl<'a> ObjectRowBuilder<'a> {
         marking: &Marking,
         table_cells: &[Cell<'_>],
     ) -> Result<()> {
-        // The object's marking applies to every row. Most rows share a marking, so the merge and its tags are
-        // cached.
+        // A row is at least as restricted as its object, so merge the two markings. Most rows share a marking, so
+        // the result and its text form (tags) are cached.
         let (marking, tags) = self.markings.entry(marking.clone()).or_insert_with(|| {
             let merged = marking.merge(&self.object_marking);
             let tags = marking::encode_as_tags(&merged);
             (merged, tags)
         });
 
+        // The leaf is the version's entry in its publisher's log. If the publisher must stay anonymous there is
+        // none, and those columns are null.
         let leaf = version.leaf.as_ref();
         let common_cells = [
             text_cell(&self.uuid),

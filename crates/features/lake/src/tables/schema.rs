@@ -58,7 +58,8 @@ impl Table {
         Self::Topics,
     ];
 
-    /// Returns the name and type of each column: those common to all tables, then this table's own.
+    /// Returns the name and type of each column of an exported Parquet table: those common to all tables, then this
+    /// table's own. `Word` is text that repeats often and is stored in a dictionary; `Text` is any other text.
     pub(super) fn columns(self) -> impl Iterator<Item = Column> {
         let own: &[Column] = match self {
             Self::Objects => &[("format", Word), ("title", Text), ("creator", Word), ("tags", Word)],

@@ -137,8 +137,9 @@ impl Bucket {
         Handle::current().block_on(self.stop.run_until_cancelled(send)).unwrap_or(Err(LakeError::Interrupted))
     }
 
-    /// Sends an S3 request and returns the response body. After a server error, pauses and tries again, once for each
-    /// of the `RETRY_PAUSES`.
+    /// Sends an S3 request for the object `key`, and returns the response body, of at most `bytes_max` bytes. S3
+    /// servers return 500 and 503 even in normal operation, so after a server error this pauses and tries again,
+    /// once for each of the `RETRY_PAUSES`.
     async fn send_with_retries(
         &self,
         verb: Verb,
@@ -157,12 +158,15 @@ impl Bucket {
             let request = self.remote.request_with_query(to_http_method(verb), key, signed.query()).body(body.clone());
             let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
 
-            // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
+            // If the server asks for a longer pause than ours, fail and leave the waiting to the export's
+            // scheduler.
             let requested_pause = parse_retry_after(&response.headers).unwrap_or_default();
             match pauses.next() {
                 Some(pause) if response.status.is_server_error() && requested_pause <= pause => {
                     tokio::time::sleep(pause).await
                 }
+
+                // Success, an error that is not retried here, or no attempts left.
                 _ => return into_body_or_error(verb, response),
             }
         }

@@ -62,14 +62,15 @@ async fn prepare_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) 
     api.read_as_caller(writer, work).await
 }
 
-/// Parses a posted event, and refuses the kinds that only the hub may create.
+/// Parses the JSON of a MISP event that a client wants to add, and settles which organisation counts as its
+/// creator. An event without a UUID gets `spare_uuid`. Refuses the two kinds of event that only a hub may create.
 fn parse_new_event(
     reader: &EventReader<'_>,
     body: Vec<u8>,
     spare_uuid: ObjectUuid,
     now: UnixSeconds,
 ) -> Result<Contribution> {
-    // Only an organisation's account may name another creator.
+    // Only an organisation's account may name another creator. For all others, their own organisation is filled in.
     let organisation = account_organisation(reader.account);
     let creator = match reader.account.kind {
         ClientKind::Organisation => Creator::IfUnnamed(&organisation),
@@ -80,16 +81,21 @@ fn parse_new_event(
     let body = intake::normalise(body, None)?.document;
     let event = Contribution::read(body, creator, spare_uuid, now)?;
 
+    // The hub keeps notes on other organisations' events in special events, which it recognises by their UUID.
     if is_annotation_event(&event.uuid) {
         return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
     }
+
+    // A hub made this event from another format, such as STIX. Adding it would duplicate the original.
     if is_converted_copy(&event.uuid, &event.document) {
         return Err(forbidden_error(CONVERTED));
     }
     Ok(event)
 }
 
-/// Locks the UUID of a new MISP event, and returns the event ready to save. Fails if the UUID is in use.
+/// Reserves the UUID of a MISP event that a client is adding, and returns the event ready to save. The result holds
+/// a lock on the UUID until it is saved. Fails if the caller can see an event with this UUID, or if the caller's
+/// own organisation is using it.
 fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution) -> Result<PendingVersion> {
     let Contribution { uuid, version, title, is_published, document } = event;
 
@@ -99,7 +105,8 @@ fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution
         return Err(ApiError::event_exists(&uuid));
     }
 
-    // Accept the UUID even if another organisation's hidden event has it: an error would reveal that event.
+    // Beyond that, check only this organisation's earlier submissions. If another organisation's hidden event has
+    // the UUID, an error would reveal that event.
     let previous = match reader.find_own_contribution(EventName::Uuid(uuid))? {
         Some(entry) => check_uuid_reuse(reader, entry, version)?,
         None => None,
@@ -110,6 +117,8 @@ fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution
         version,
         title,
         is_published,
+
+        // A MISP server sends its custom clusters (such as threat actors) ahead of the event. Embed them now.
         document: attach_pushed_clusters(api, &account_organisation(reader.account).uuid, document)?,
         previous,
         authors: vec![reader.account.id],
@@ -125,9 +134,9 @@ fn attach_pushed_clusters(api: &ApiState, organisation: &ObjectUuid, document: V
     Ok(if clusters.is_empty() { document } else { clusters.apply(&document)? })
 }
 
-/// Checks that a new event may take the UUID of `entry`, an earlier contribution of the caller's organisation.
-///
-/// Returns that contribution if it was withdrawn, in which case the new event replaces it.
+/// Checks that a new event may take the UUID of `entry`, an event that the caller's organisation submitted earlier.
+/// The usual case is an event that was withdrawn for a mistake and is now added again, corrected. Returns the
+/// earlier record if the new event replaces it in this way, and `None` if there is nothing to replace.
 fn check_uuid_reuse(
     reader: &EventReader<'_>,
     entry: ContributionEntry,
@@ -142,6 +151,7 @@ fn check_uuid_reuse(
         return Err(forbidden_error(NOT_SAVED));
     }
     let Some(withdrawn) = withdrawn else {
+        // It was not withdrawn, so the UUID is free only if no published version of it exists.
         if contributions.is_uuid_taken(&previous.event)? {
             return Err(forbidden_error(NOT_SAVED));
         }
@@ -150,6 +160,7 @@ fn check_uuid_reuse(
 
     // Reject the withdrawn version, which a MISP server would otherwise push again automatically.
     if version <= withdrawn {
+        // Only the submitter learns of the withdrawal. Others get the general refusal.
         let is_submitter = previous.account == reader.account.id;
         return Err(forbidden_error(if is_submitter { WITHDRAWN } else { NOT_SAVED }));
     }

@@ -92,9 +92,10 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }))
     }
 
-    /// Creates the event that holds an organisation's notes on another organisation's event.
-    ///
-    /// If an earlier one was withdrawn, `stored` is its record and `replaces` its version.
+    /// Prepares an organisation's first note on somebody else's event. Only its owner may change that event, so the
+    /// notes go into a separate annotation event with the UUID `self.holder`, which this returns ready to save. If
+    /// an earlier one was withdrawn, `stored` is its record and `replaces` its version. `is_push` means that a MISP
+    /// server sent the note.
     fn start_annotation_event(
         self,
         reader: &EventReader<'_>,
@@ -111,12 +112,15 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
             now = UnixSeconds(now.0.max(withdrawn.0.saturating_add(1)));
         }
 
+        // `stored` was read before we held the lock, so check that it is still true.
         if reader.find_own_contribution(EventName::Uuid(self.holder))? != stored {
             // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
             return self.build_pending_version(is_push);
         }
 
+        // Start with an empty event, and add the notes (`self.revision`). It is meant to be shared at once, not
+        // kept as a draft.
         let (title, empty_document) =
             new_annotation_event(&self.holder, &self.event, &account_organisation(account), now);
         Ok(Some(PendingVersion {

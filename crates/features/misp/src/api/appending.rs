@@ -14,10 +14,10 @@ pub(super) struct AppendedElements {
     pub(super) visible_part: Option<ServedEvent>,
 }
 
-/// Adds elements (such as attributes) to the draft of a MISP event without rewriting the whole event.
-///
-/// This is a fast path. If it does not apply, it changes nothing and returns `None`: the caller then merges the
-/// addition into the whole event, which also produces every refusal.
+/// Adds elements (such as attributes) to the draft of a MISP event without rewriting the whole event, which matters
+/// when a script adds thousands one by one. `duplicate` has search terms that would reveal an element as already
+/// present. This is a fast path. If it does not apply, it changes nothing and returns `None`: the caller then
+/// merges the addition into the whole event, which also produces every refusal.
 pub(super) fn append_as_patch(
     reader: &EventReader<'_>,
     name: EventName,
@@ -37,7 +37,11 @@ pub(super) fn append_as_patch(
     let now = reader.now();
     let version = choose_next_version(contributions.last_released_version(&entry)?, now);
     let Some(patch) = contributions.prepare_patch(&entry, addition, duplicate, version)? else { return Ok(None) };
+
+    // `saw_all` says whether the account may see the whole event. Give up if it may see none of it.
     let Some(saw_all) = reader.has_full_view_by_part(&entry, &patch.part)? else { return Ok(None) };
+
+    // Embedding a custom cluster (such as a threat actor's description) takes the full merge.
     if needs_cluster(reader, &organisation, &patch.document)? {
         return Ok(None);
     }
@@ -50,7 +54,8 @@ pub(super) fn append_as_patch(
         account,
         since: now,
         state: ContributionStatus::Draft,
-        // As after a merge: a new attribute is marked with a role, unlike its event, which ends the access of other authors.
+        // Authors are the accounts that see the whole draft. As after a full merge, the others lose that right,
+        // because a new attribute has handling rules that differ from its event's.
         authors: Some(if saw_all { vec![account] } else { Vec::new() }),
         source_version: None,
         ..entry.contribution
@@ -58,6 +63,7 @@ pub(super) fn append_as_patch(
     let (saved, part) = contributions.save_patch(contribution, patch)?;
     tracing::info!(%account, event = %event.hyphenated(), state = "draft", "saved an event");
 
+    // Return the changed part as the caller may see it, for the response.
     Ok(Some(AppendedElements {
         visible_part: reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions()),
     }))

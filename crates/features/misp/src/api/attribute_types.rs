@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 /// It must be complete, because PyMISP uses it in place of its own list.
 const TABLE: &str = include_str!("attribute_types.txt");
 
-/// Builds the `result` of MISP's `describeTypes` from the embedded table of attribute types.
+/// Builds the `result` of MISP's `describeTypes`, from which clients learn the attribute types (such as `ip-dst`),
+/// the categories that allow each (such as "Network activity"), and each type's defaults. The data comes from a
+/// table that is compiled into the program.
 pub(super) fn describe_attribute_types() -> Value {
     let mut defaults: BTreeMap<&str, Value> = BTreeMap::new();
     let mut by_category: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -18,6 +20,7 @@ pub(super) fn describe_attribute_types() -> Value {
         let Some((categories, entries)) = line.split_once(": ") else { continue };
 
         for entry in entries.split(", ") {
+            // `to_ids` is MISP's flag, 0 or 1, for "use this in intrusion detection".
             let name = entry.trim_end_matches('*');
             let to_ids = u8::from(entry.ends_with('*'));
             defaults.insert(name, json!({ "default_category": default_category(name), "to_ids": to_ids }));

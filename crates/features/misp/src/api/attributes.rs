@@ -107,7 +107,8 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
     let name = upload.parse_subject()?;
     let params = upload.parse_fields(ATTRIBUTE)?;
 
-    // A preview only lists what the text contains.
+    // A preview only lists what the text contains. The event must still be visible to the caller, and the response
+    // time is padded so that a hidden event looks like an absent one.
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {
             reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
@@ -116,6 +117,8 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
         return api.read_with_padded_latency(&upload.writer, list).await.map(Json);
     }
 
+    // This callback is given the event, and returns the JSON of the attributes that it lacks, if any. The guard has
+    // the warning lists of likely false positives.
     let publisher = api.publisher.clone();
     let new_attributes = move |_: &EventReader<'_>, event: &ServedEvent| {
         let attributes = build_new_attributes(event, &params, &publisher.benign().current_guard())?;
@@ -125,6 +128,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
         Ok(Some(json!(attributes).to_string().into_bytes()))
     };
 
+    // Finish the write even if the client disconnects.
     run_to_completion(async move { elements::add_elements_to_event(&api, &upload, ATTRIBUTE, new_attributes).await })
         .await
         .map(Json)

@@ -128,9 +128,10 @@ pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<
 }
 
 impl EventEdit<EventView> {
-    /// Builds the next version of a MISP event: merges the JSON `change` into the stored event, then applies the
-    /// further edits in `revision`. With `is_push`, the change is a whole event from another MISP server; otherwise
-    /// it comes from a client, which knows only the parts that it can see.
+    /// Builds the next version of a MISP event, without saving it: merges the JSON `change` into the stored event,
+    /// then applies the further edits in `revision`. With `is_push`, the change is a whole event from another MISP
+    /// server. Otherwise it comes from a client, which may see only some of the event, so the merge also needs that
+    /// client's view.
     pub(super) fn merge(
         self,
         events: &MispEventService,
@@ -138,7 +139,7 @@ impl EventEdit<EventView> {
         is_push: bool,
         mut revision: Revision,
     ) -> Result<PendingVersion> {
-        // Keep the stored event and the caller's view of it packed, to save memory during the merge.
+        // Take the caller's view out of `self`. Keep it and the stored event in compact form, to save memory.
         let (mut edit, view) = self.replace_view(());
         edit.document = edit.document.pack()?;
         let visible_event = pack_view(view)?;
@@ -151,8 +152,8 @@ impl EventEdit<EventView> {
             false => revision.add_new_analyst_data(&change)?,
         }
 
-        // Compare a push with the version that the server last sent: its notes may since have raised the version at
-        // this hub.
+        // Adding a note raises the event's version here, but not at the server that sent it. So compare a push with
+        // the version that the server last sent, or a real update could be refused as too old.
         let mut pushed_version = None;
         let mut as_last_pushed = None;
         if is_push && let Some(last_pushed) = edit.entry.contribution.source_version {
@@ -259,7 +260,9 @@ impl<S> EventEdit<S> {
         Ok(revision.attach_clusters(document, Some(&self.document.annotated()), &pushed)?)
     }
 
-    /// Applies `revision` to the merged event, and returns the result as the version to save.
+    /// Finishes an edit of a MISP event: applies `revision`, the edits that a merge does not make (such as adding
+    /// notes or removing an element), and returns the version to save. `source_version` is the event's version at
+    /// the MISP server that sent it, if that is behind this hub's.
     fn build_revised_version(
         self,
         events: &MispEventService,
@@ -268,11 +271,14 @@ impl<S> EventEdit<S> {
         source_version: Option<ObjectVersion>,
     ) -> Result<PendingVersion> {
         let Self { entry, document: old, view, editor, authors, lock, .. } = self;
-        // Free the view before the document is copied.
+        // Events can be huge, so free the caller's view of it before the document is copied.
         drop(view);
 
         let MergedEvent { version, title, is_published, document } = merged;
         let document = if revision.is_empty() { document } else { revision.apply(&document)? };
+
+        // Authors may see the whole event. Earlier ones lose that right if the edit adds restricted content that
+        // they have not seen.
         let authors = events.contributions.authors_after_edit(&authors, editor, &old, &document);
 
         // The event stays locked until the version is saved.

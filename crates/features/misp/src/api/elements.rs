@@ -178,6 +178,7 @@ pub(super) async fn edit_own_element(
 type ChangeBuilder = Box<dyn FnOnce(&Element<'_>) -> Result<ElementChange>>;
 
 /// Builds the next version of a MISP event, in which one element (such as an attribute) is changed or deleted.
+/// `kind` and `uuid` identify the element; `build_change` is shown it and says what to do. Nothing is saved yet.
 fn prepare_element_edit(
     reader: &EventReader<'_>,
     event: ObjectUuid,
@@ -185,25 +186,29 @@ fn prepare_element_edit(
     uuid: ObjectUuid,
     build_change: ChangeBuilder,
 ) -> Result<PendingVersion> {
+    // Search only what the caller may see, so that a hidden element is simply "not found".
     let mut event_edit = begin_edit(reader, EventName::Uuid(event))?;
     let element = event_edit.view.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
 
+    // Express the edit as JSON to merge into the event. What JSON cannot express goes into `revision`.
     let mut revision = Revision::default();
     let change = match build_change(&element)? {
         ElementChange::Merge(change) => change,
         ElementChange::Local(change) => {
-            // A draft keeps its timestamp, which is its version.
+            // The change concerns only this organisation, so a draft keeps its timestamp, which is its version.
             if !event_edit.is_published_or_held() {
                 event_edit.now = UnixSeconds(event_edit.entry.contribution.version.0);
             }
             change
         }
 
-        // Once an event is released, others must learn of a deletion, so it can only be a soft one.
+        // An event that is neither shared nor about to be can lose the element outright. There is nothing to merge.
         ElementChange::Delete { is_hard: true } if !event_edit.is_published_or_held() => {
             revision.remove(kind, uuid);
             b"{}".to_vec()
         }
+
+        // Otherwise only flag the element as deleted, so that those who have a copy learn of it.
         ElementChange::Delete { .. } => build_soft_deletion(&element, kind)?,
     };
     event_edit.merge(reader.events, &change, revision)

@@ -45,13 +45,17 @@ pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap
     Ok(conditional_response(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
 
-/// Builds a MISP feed's `manifest.json`, which maps the UUID of each event to a summary. Writes text directly,
-/// since JSON values would need ten times the memory.
+/// Builds a MISP feed's `manifest.json`, which maps the UUID of each event to a summary. A subscribing server reads
+/// it to decide which events to download. Writes text directly, since JSON values would need ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let mut body = "{".to_owned();
+
+    // Retired events are those that this subscriber once fetched, and that are now withdrawn or hidden from it.
     let mut retired = reader.fetched_events_with_tombstone()?;
     let fetches = reader.load_last_fetches()?;
 
+    // An event that has changed since the subscriber's last fetch is listed with a newer timestamp, so that it is
+    // fetched again.
     let mut append_entry = |uuid: &ObjectUuid, event: &Fields| {
         append_manifest_entry(&mut body, uuid, &build_manifest_entry(event, reader.listed_timestamp(&fetches, uuid)?))
     };
@@ -66,7 +70,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
         Ok(ControlFlow::Continue(()))
     })?;
 
-    // A tombstone makes the subscriber empty its copy of an event that is withdrawn or now hidden.
+    // List each retired event as a tombstone: an empty version, which makes the subscriber empty its copy.
     for event in retired {
         if let Some(tombstone) = reader.build_tombstone(&event)? {
             append_entry(&event, tombstone.fields())?;

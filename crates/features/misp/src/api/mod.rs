@@ -53,7 +53,9 @@ pub(crate) use proposals::import_proposals;
 pub(crate) use release::{format_withholding_reasons, recipient_countries};
 pub(crate) use state::ApiState;
 
-/// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.
+/// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
+/// put parameters into the path (`/events/view/7/deleted:1`), so `with_named_parameters` gives a route a wildcard
+/// tail. `with_path_alias` serves a route under a second path.
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     // The server and the caller's account.
     let mut router = OpenApiRouter::new()
@@ -103,7 +105,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(reports::edit))
         .routes(with_named_parameters(routes!(reports::delete)));
 
-    // Annotations.
+    // Analysts' notes and opinions, and proposed changes to attributes.
     router = router
         .routes(routes!(analyst_data::versions))
         .routes(with_named_parameters(routes!(analyst_data::index)))
@@ -144,7 +146,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(warninglists::index))
         .routes(routes!(warninglists::check));
 
-    // Sightings.
+    // Sightings: reports that a value was seen.
     router = router
         .routes(routes!(sightings::add))
         .routes(routes!(sightings::add_to))

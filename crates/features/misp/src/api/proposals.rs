@@ -203,14 +203,16 @@ pub(crate) async fn import_proposals(
     error.transient_error_message().map_or(Ok(()), Err)
 }
 
-/// Merges the proposals (suggested changes to attributes) that a MISP server has pushed for one event. Returns the
-/// version to save, and the numbers of stored and failed proposals.
+/// Merges the proposals that a MISP server has pushed for one event. A proposal suggests adding, changing or
+/// deleting an attribute, for the event's owner to accept or discard. Returns the version to save (`None` if
+/// nothing changes), and the numbers of stored and failed proposals. One that the hub already has counts as
+/// neither.
 fn merge_pushed_proposals(
     reader: &EventReader<'_>,
     name: EventName,
     pushed: &[Fields],
 ) -> Result<(Option<PendingVersion>, (usize, usize))> {
-    // Load what the hub already has: the event's annotations, and the attributes that the proposals would change.
+    // Load what the hub already has: the event's notes and proposals, and the attributes that would be changed.
     let mut edit = AnnotationEdit::begin(reader, name)?;
     let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
     let annotations = reader.load_annotations(ListingScope::AsAuthor, &event)?;
@@ -218,6 +220,7 @@ fn merge_pushed_proposals(
         annotations.iter().map(|annotation| (annotation.own.uuid, annotation)).collect();
     let attributes = find_changed_attributes(&event, pushed);
 
+    // Note who is proposing. A proposal for a new attribute is attached to the event as a whole.
     let organisation = account_organisation(reader.account);
     let whole_event = edit.event.clone();
     let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.now() };
@@ -232,6 +235,7 @@ fn merge_pushed_proposals(
         }
     }
 
+    // What a server pushes is meant to be shared at once, whereas a client's edit may create a draft.
     let is_push = true;
     Ok((edit.build_pending_version(is_push)?, (stored, failed)))
 }

@@ -30,7 +30,9 @@ pub(super) async fn stream_pulled_event(
     delay_if_not_found(started, response.await).await
 }
 
-/// Writes an event for another MISP server, with its sightings and with tombstones for removed elements.
+/// Writes one event as JSON for another MISP server, and records that this server has fetched it. `surface` says
+/// whether it uses the sync API or the feed. The output includes sightings (reports that a value was seen), and
+/// tombstones: deletion markers that make the server drop elements which were removed here.
 fn write_pulled_event(
     reader: &EventReader<'_>,
     surface: ExportSurface,
@@ -39,18 +41,24 @@ fn write_pulled_event(
 ) -> Result<()> {
     let pulled = reader.for_pull().prepare_and_record_pull(name)?.ok_or_else(ApiError::event_not_found)?;
 
-    // A pull, unlike a feed, skips an event that has no live content. A closing notice gives it some.
+    // Over the sync API, MISP ignores an event whose content is all deleted, and would keep its old copy. Adding
+    // one closing notice prevents that.
     let mut needs_notice = surface == ExportSurface::Misp && pulled.is_fully_deleted();
+
+    // Prepare the event portion by portion, to bound memory.
     let portions = pulled.portions().map(|portion| {
         let mut portion = portion.ok_or(io::ErrorKind::InvalidData)?;
         if needs_notice {
             portion.add_last_word();
             needs_notice = false;
         }
+
+        // In MISP, each hop narrows how far data may be passed on. Do so where the receiver will not.
         lower_distribution_levels(&mut portion, surface);
         Ok(portion)
     });
 
+    // `history` adds the tombstones while writing. `InvalidData` stands for an unreadable portion (see above).
     let extra_fields = build_sighting_fields(&pulled.sightings);
     pulled.history.write_with(portions, &extra_fields, out).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => ApiError::event_not_found(),

@@ -62,10 +62,9 @@ pub(super) async fn prepare_and_save<T: Send + 'static>(
     Ok(outcome)
 }
 
-/// Saves a document as a draft, submits it for review, or publishes it, depending on the request and the account's permissions.
-///
-/// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
-/// operator decides.
+/// Saves a new or edited MISP event: as a draft if the client did not ask to publish it, by publishing it if the
+/// account may, and otherwise for an operator's review. An event whose UUID somebody else has published also goes
+/// to review. That event may be hidden from the caller, who learns only that an operator decides.
 pub(super) async fn save_submit_or_publish(
     api: &Arc<ApiState>,
     caller: &Caller,
@@ -73,15 +72,19 @@ pub(super) async fn save_submit_or_publish(
 ) -> Result<SavedEvent> {
     let event = pending.event;
     let organisation = caller.organisation.uuid;
+
+    // These two checks read the store, so they run on a blocking thread, and only when needed.
     let is_of_others = move |api: &ApiState| Ok(api.contributions.is_owned_by_others(&event, &organisation)?);
     let was_addressed = move |api: &ApiState| Ok(api.publisher.has_named_recipients(&event)?);
+
+    // `is_published` is the client's wish; `publishes` is the account's permission.
     let may_publish = pending.is_published && caller.publishes && !run_blocking_with_state(api, is_of_others).await?;
     if !may_publish {
         return save_unpublished(api, caller.clone(), pending).await;
     }
 
-    // Adding a note or cluster must not release an event that awaits review, nor replace recipients that an
-    // operator chose.
+    // `source_version` is set if a MISP server has amended the event with a note or cluster. That must not release
+    // an event that awaits review, nor replace recipients that an operator chose.
     let is_amended = pending.source_version.is_some();
     let awaits_review =
         pending.previous.as_ref().is_some_and(|previous| previous.state == ContributionStatus::Submitted);

@@ -121,7 +121,9 @@ fn parse_search(params: &Fields, scope: RestSearchScope, now: u64) -> Result<(Se
     Ok((criteria, options))
 }
 
-/// Runs a search over what `reader` may see, and writes the response's headers and body to `out`.
+/// Answers MISP's `restSearch`: finds the events, attributes or objects that match `criteria` among those that
+/// `reader` may see. Writes one page of them to `out`, with the HTTP headers, in the format that `options` asks
+/// for, such as JSON, CSV or a block list.
 fn write_search_results(
     reader: &EventReader<'_>,
     publisher: &Publisher,
@@ -131,6 +133,8 @@ fn write_search_results(
 ) -> Result<()> {
     // Objects of other formats are searched too, as if they were MISP events.
     let reader = reader.with_other_formats();
+
+    // If only single elements are returned, avoid opening the rest of each event.
     let reader = &if options.returns_isolated_elements() { reader.for_attribute_search(criteria)? } else { reader };
 
     // Collect the whole page first, because the headers count its results.
@@ -147,10 +151,13 @@ fn write_search_results(
     };
     let page = search.collect_result_page()?;
 
-    // Say so if a block list is empty only because PAP labels forbid acting on the matches.
+    // A usage restriction (PAP label) can forbid blocking a value. Tell the client if that is the only reason why
+    // its block list is empty.
     let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
     out.headers = options.response_headers(page.count, page.skipped, is_emptied_by_pap);
     search.write_response(page, out)?;
+
+    // End with the closing brackets of JSON, or with the notice about PAP.
     out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(response_write_error)
 }
 
@@ -399,7 +406,9 @@ impl RestSearch<'_, '_> {
         }
     }
 
-    /// Filters one event and writes it as JSON or STIX. The outer error comes from the store, the inner one from writing to `out`.
+    /// Writes one event of a search result as MISP JSON or STIX, filtered and enriched as the search asks. `shared`
+    /// collects the STIX objects that several events have in common. The outer error comes from the store, the
+    /// inner one from writing to `out`.
     fn write_event(
         &self,
         event: &EventView,
@@ -407,6 +416,7 @@ impl RestSearch<'_, '_> {
         shared: &mut SharedStixObjects,
         out: &mut dyn Write,
     ) -> Result<Result<()>, StoreError> {
+        // Related events are looked up only on request, and only for JSON.
         let with_related = self.options.with_related && self.options.format == ReturnFormat::Json;
         let mut related = if with_related { self.reader.find_related(event)? } else { RelatedEvents::default() };
 
@@ -427,6 +437,8 @@ impl RestSearch<'_, '_> {
             ReturnFormat::Stix => write_stix(event, change, shared, out),
             _ => write_event_json(event, change, &Fields::new(), out),
         };
+
+        // Now report the error that the callback could not return.
         match store_error {
             Some(error) => Err(error),
             None => Ok(written),
@@ -498,15 +510,16 @@ impl RestSearch<'_, '_> {
     }
 }
 
-/// Converts a MISP event to STIX objects, and writes them separated by commas. To bound memory, the event is read
-/// in portions, each of which `change` may edit first. Objects that several events have in common go to `shared`
-/// instead.
+/// Converts a MISP event to STIX objects, and writes them separated by commas, as members of a JSON array that the
+/// caller opens and closes. To bound memory, the event is read in portions, each of which `change` may edit first.
+/// Objects that several events have in common go to `shared` instead, to be written only once.
 fn write_stix(
     event: &EventView,
     mut change: impl FnMut(&mut ServedEvent),
     shared: &mut SharedStixObjects,
     out: &mut dyn Write,
 ) -> Result<()> {
+    // Put a comma before every object but the first.
     let mut separator = "";
     let mut write = |object: &Value| {
         write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(response_write_error)
@@ -519,6 +532,7 @@ fn write_stix(
         change(&mut portion);
         converter.add(&portion).iter().try_for_each(&mut write)?;
 
+        // The content is written. Keep only the event's general fields, such as its title.
         portion.retain_metadata();
         metadata = Some(portion);
     }

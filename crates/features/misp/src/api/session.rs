@@ -107,7 +107,8 @@ fn user_to_json(account: &Account) -> Value {
     })
 }
 
-/// Describes an account's permissions as a MISP role.
+/// Describes an account's permissions as a MISP role, from which clients learn what they may do. A publisher shares
+/// directly, a contributor needs an operator's approval, and a reader cannot change events.
 fn role_to_json(account: &Account) -> Value {
     let name = match (account.publishes, account.contributes) {
         (true, _) => "Publisher",
@@ -115,6 +116,8 @@ fn role_to_json(account: &Account) -> Value {
         (false, false) => "Reader",
     };
 
+    // MISP has finer permissions than the hub, so most follow from the right to write. Everybody may use the API
+    // (`perm_auth`) and report sightings; nobody may administer.
     json!({
         "id": "1",
         "name": name,

@@ -67,17 +67,20 @@ fn portable_group_uuid(group: &GroupDocument) -> ObjectUuid {
     portable_uuid(&ObjectUuid(group.id.0))
 }
 
-/// A sharing group in MISP's format. Lists only this hub and the caller's organisation as members, to keep the others secret.
+/// Describes a sharing group, a named set of hubs to which an event can be limited, in MISP's JSON format. Lists
+/// only this hub and the caller's organisation as members, to keep the others secret.
 fn group_to_json(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
     let host = host_organisation(&api.hub);
     let uuid = portable_group_uuid(group);
     let own = account_organisation(account);
 
+    // The caller may belong to the hub's own organisation, which must not be listed twice.
     let mut members = vec![member_to_json(&host)];
     if own.uuid != host.uuid {
         members.push(member_to_json(&own));
     }
 
+    // MISP expects numeric ids, which are derived from the UUIDs. Clients cannot change groups through this API.
     json!({
         "SharingGroup": {
             "id": number_of(&uuid).to_string(),

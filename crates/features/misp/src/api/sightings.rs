@@ -215,8 +215,9 @@ async fn list_sightings(
     Ok(Json(found.iter().map(|found| found.sighting.listed_numbered(api.events.ids.numbering())).collect()))
 }
 
-/// Returns the requested page of matching sightings (reports that a value was seen), newest first. `is_pull` means
-/// that the caller is a MISP server that synchronises.
+/// Returns the requested page of matching sightings (reports that a value was seen), newest first. `context` says
+/// whether `criteria.subjects` names events or attributes. `is_pull` means that the caller is a MISP server that
+/// synchronises.
 async fn find_sightings(
     api: Arc<ApiState>,
     caller: Caller,
@@ -226,10 +227,15 @@ async fn find_sightings(
 ) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
     let found = api.read_as_caller(&caller, move |reader| {
-        // What the caller may see depends on the use: a server passes the sightings on to others.
+        // What the caller may see depends on the use.
         let reader = &match criteria.subjects {
+            // A server passes the sightings on to others.
             _ if is_pull => reader.for_redistribution(),
+
+            // The caller has named what it wants, which may also be stored in a format other than MISP's.
             Some(_) => reader.with_other_formats(),
+
+            // In a search across all events, the results are shown without their events' handling labels.
             None => reader.with_other_formats().for_unmarked_output(),
         };
         let collector = SightingCollector { reader, criteria: &criteria, is_pull, sightings: Vec::new(), bytes: 0 };
@@ -290,13 +296,16 @@ impl SightingCollector<'_, '_> {
         self.add_event_sightings(&narrowed, EventName::Uuid(location.event), Some(location.attribute))
     }
 
-    /// Opens an event with `event_reader` and adds its matching sightings: all, or those of one `attribute`.
+    /// Adds one event's matching sightings (reports that a value was seen) to the search result: all, or those of
+    /// one `attribute`. An event that is absent or hidden from `event_reader` adds nothing. Fails if the result
+    /// grows too large.
     fn add_event_sightings(
         &mut self,
         event_reader: &EventReader<'_>,
         name: EventName,
         attribute: Option<ObjectUuid>,
     ) -> Result<()> {
+        // A MISP server that synchronises (pulls) gets no drafts.
         let event = if self.is_pull {
             event_reader.open_published(name)?
         } else {
@@ -304,6 +313,8 @@ impl SightingCollector<'_, '_> {
         };
         let Some(event) = event else { return Ok(()) };
 
+        // Attach the requested details of attribute and event one sighting at a time, to stop as soon as the limit
+        // is passed.
         let sightings = self.load_matching_sightings(&event, attribute)?;
         for sighting in join_with_context(sightings, &event, self.criteria) {
             self.bytes += sighting.estimated_bytes();

@@ -38,17 +38,20 @@ enum ResponseWriterState {
     Gone,
 }
 
-/// Reads on a blocking thread, as this caller and for this output, and streams what `work` writes. An error becomes the response while
-/// nothing is sent; after that the body fails, which the client notices.
+/// Runs `work` on a blocking thread and streams what it writes to the client, so that a huge event need not fit
+/// into memory. Its reader shows only what `caller` may get in this kind of `output`. An error becomes the response
+/// while nothing has been sent; after that the body fails, which the client notices.
 pub(super) async fn stream_response(
     api: Arc<ApiState>,
     caller: Caller,
     output: OutputTarget,
     work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
 ) -> Result<Response> {
+    // Wait for a turn to read. The permit is released with the first byte, so that a slow client cannot hold it.
     let permit = api.events.acquire_permit(output).await.ok_or_else(ApiError::interrupted)?;
 
-    // Dropped with this future or with the body, when the client disconnects or times out.
+    // `request` is dropped, with this future or with the body, when the client disconnects or times out. The worker
+    // holds a weak reference, and so learns that it can stop.
     let request = Arc::new(());
     let (response_sender, response_receiver) = oneshot::channel();
     let mut writer = ResponseWriter {
@@ -59,6 +62,7 @@ pub(super) async fn stream_response(
     };
 
     cresset_tasks::spawn_blocking(move || {
+        // Bulk exports run at a lower thread priority than quick look-ups.
         let outcome = output
             .lane()
             .run_at_lane_priority(|| work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer));

@@ -45,7 +45,9 @@ pub(super) struct Upload {
 impl FromRequest<Arc<ApiState>> for Upload {
     type Rejection = ApiError;
 
-    /// Checks that the caller may write, then reads and decodes the body, within the limits on concurrent uploads.
+    /// Extracts an upload, such as a new event, from a MISP API request. Checks that the caller may write before
+    /// reading the body, which can be very large, and keeps within the limits on concurrent uploads. Also tells an
+    /// ordinary client's edit from a push, in which a MISP server sends its whole copy of an event.
     async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let writer = Caller::from_request_parts(&mut parts, api).await?;
@@ -60,13 +62,15 @@ impl FromRequest<Arc<ApiState>> for Upload {
         let (subject, parameters) = split_path(&path);
         let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
 
-        // One transfer at a time for each organisation, so that its slow clients leave a permit for others.
+        // Two limits apply. `permit` bounds the uploads in memory, and stays with the result. `transfer_permit`
+        // lets each organisation send one body at a time, so that its slow clients leave a permit for others.
         let transfer_permit = api.transfers.get_or_create(writer.organisation.uuid).acquire_owned().await;
         let permit = api.uploads.clone().acquire_owned().await.ok();
         let body = read_body(body, DOCUMENT_BYTES_MAX).await?;
         drop(transfer_permit);
 
-        // A MISP server that pushes asks for a brief response.
+        // A MISP server that pushes asks for a brief response. A proxy may hide its user agent, so for an
+        // organisation's account `decode_body` also looks for signs of a push in the body.
         let may_push = is_brief && (is_server || writer.kind == ClientKind::Organisation);
         let prepare = move |api: &ApiState| decode_body(api, body, may_push, is_server);
         let (is_push, body) = run_blocking_with_state(api, prepare).await?;

@@ -17,7 +17,8 @@ const CLUSTERS_MAX: usize = 200;
 type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
 /// Downloads the custom clusters (descriptions of threat actors, tools and the like) that a MISP event's tags refer
-/// to, and embeds them in its `document`. `creator` applies to clusters that name none.
+/// to, and returns its `document` with them embedded. Without this, other hubs would get only the tags. `creator`
+/// applies to clusters that name none.
 pub(super) async fn fetch_and_attach(
     server: &MispServerClient,
     mut document: Vec<u8>,
@@ -27,6 +28,7 @@ pub(super) async fn fetch_and_attach(
 
     // A fetched cluster may relate to further ones, so repeat until none is missing.
     loop {
+        // Try to embed what we have. Parsing is slow, so the data moves to a blocking thread and back.
         let missing;
         (document, missing, fetched) = cresset_tasks::spawn_blocking(move || {
             let (document, missing) = attach_fetched(document, &fetched);
@@ -38,6 +40,7 @@ pub(super) async fn fetch_and_attach(
             return Ok(document);
         }
 
+        // An unavailable cluster is recorded as `None`, so that it is not asked for again.
         for uuid in missing {
             fetched.insert(uuid, fetch_valid_cluster(server, uuid, creator).await?);
         }

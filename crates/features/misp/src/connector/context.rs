@@ -28,8 +28,9 @@ fn context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
     }
 }
 
-/// Sends a MISP server the context of the events that both sides have: custom clusters, analysts' notes and
-/// proposed changes, which MISP transfers apart from the event. Stops after repeated failures.
+/// Sends a MISP server the context of the events that both sides have: custom clusters (such as threat actors),
+/// analysts' notes and proposed changes, which MISP transfers apart from the event. `visible` has the events that
+/// the server may see, and `state` remembers what it was sent. Stops after repeated failures.
 pub(super) async fn push_clusters_and_annotations(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -41,7 +42,8 @@ pub(super) async fn push_clusters_and_annotations(
     let mut failures = FailureCounter::default();
 
     for (&event, fingerprint) in visible {
-        // Skip the events whose context is not due for a push.
+        // We keep a digest of the context that was last sent. Skip the event if it is unchanged, or if the server
+        // lacks the event.
         let Some(entry) = state.get(&event).filter(|entry| needs_context_push(entry, fingerprint)) else { continue };
         let progress = SyncProgress { context: context_digest(entry, fingerprint), ..entry.progress() };
 
@@ -51,6 +53,7 @@ pub(super) async fn push_clusters_and_annotations(
             connector.read_as_server_account(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
 
+        // Only a success records the new digest, so a failed event is tried again in the next run.
         match push_event_context(server, capabilities, &event, context).await {
             Ok(()) => {
                 unsaved_progress.push((event, progress));
@@ -68,7 +71,9 @@ pub(super) async fn push_clusters_and_annotations(
     Ok(state.record_progress(unsaved_progress)?)
 }
 
-/// Pushes one event's clusters, analyst data and proposals, as far as the API key is permitted to.
+/// Sends a MISP server the three things that it ignores inside an event: custom clusters (such as descriptions of
+/// threat actors), analyst data (notes and opinions), and proposals (suggested changes). `capabilities` says what
+/// our API key may push. An item that the server rejects is only logged.
 async fn push_event_context(
     server: &MispServerClient,
     capabilities: &MispServerCapabilities,
@@ -79,17 +84,21 @@ async fn push_event_context(
     if capabilities.can_push_clusters {
         for cluster in clusters.into_iter().rev() {
             let mut fields = cluster.to_fields();
+
+            // In MISP, each hop narrows how far data may be passed on. In a push, that is the sender's job.
             lower_distribution(&mut fields);
             push_item(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
         }
     }
 
+    // Proposals and analyst data are stored together here, but MISP has a route for each.
     let (proposals, analyst_data): (Vec<_>, Vec<_>) =
         annotations.into_iter().partition(|annotation| annotation.own.kind == ElementKind::Proposal);
     if capabilities.can_push_analyst_data && !analyst_data.is_empty() {
         push_analyst_data(server, event, analyst_data).await?;
     }
 
+    // Send only the proposals that the server lacks, or still has open although they are closed.
     let proposals = proposals::select_for_push(server, event, proposals).await?;
     if !proposals.is_empty() {
         push_item(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;

@@ -94,11 +94,11 @@ impl MispConnector {
         self.handle.status()
     }
 
-    /// Runs one pull from, or push to, the MISP server, and returns a report, which is also kept for status
-    /// queries. `retries` resends incompletely stored events; only commands set it, as each push alerts the
-    /// server's users.
+    /// Synchronises with the MISP server once: pulls its events or pushes ours. Returns a report, which includes
+    /// any error and is also kept for status queries. `retries` resends events that the server stored incompletely;
+    /// only operators' commands set it, as each push alerts the server's users.
     pub(super) async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
-        // The lock allows one run at a time. A failed run still reports the events that it has processed.
+        // `state` records how far each event is synchronised. Its lock allows one run at a time.
         let mut guard = self.state.lock().await;
         let (mut processed, sightings, error) = match self.get_or_load_state(&mut guard) {
             Ok(state) => {
@@ -108,9 +108,14 @@ impl MispConnector {
                         push::push_to_server(self, state, direction, retries).await
                     }
                 };
+
+                // Even after a failure, report what still waits, and take this run's events and count of sightings
+                // out of the state.
                 self.report_backlog(state);
                 (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
             }
+
+            // The state could not be loaded, so nothing was processed.
             Err(fault) => (Vec::new(), 0, Some(fault.into())),
         };
 

@@ -35,17 +35,23 @@ pub(super) fn record_unlisted(state: &mut SyncState, listed: &[RemoteIndexEntry]
     Ok(())
 }
 
-/// Queries the server about each missing event, and withdraws those that were deleted or unpublished.
+/// Follows up on events that we shared from a MISP server, and that its index no longer lists. Asks the server
+/// about each, and withdraws (takes back from the other hubs) those that were deleted or unpublished. An event that
+/// is merely being edited stays shared.
 pub(super) async fn check_and_withdraw_unlisted(
     connector: &MispConnector,
     source: &PullSource,
     state: &mut SyncState,
 ) -> Result<()> {
+    // A static feed cannot be asked what became of an event.
     let PullSource::Server(server) = source else { return Ok(()) };
+
+    // `waiting` counts the events that vanished earlier and still await an operator; `gone` has the new ones.
     let waiting = record_withdrawn_and_count_pending(connector, state)?;
     let gone = find_removed_events(server, state).await?;
 
-    // A mass loss is more likely a fault than an intent, so it is left to an operator.
+    // If many vanish compared with those still listed, a fault such as lost access is likelier than intent. Leave
+    // that to an operator.
     let listed =
         state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_published_and_listed()).count();
     let is_mass_loss = is_mass_loss(gone.len(), listed, waiting);
@@ -58,6 +64,7 @@ pub(super) async fn check_and_withdraw_unlisted(
     // Withdraw each event if that is enabled and safe. Otherwise, record advice for the operator.
     for (event, entry) in gone {
         let entry = if connector.config.withdraw && !is_mass_loss {
+            // Withdrawn "as an error", recipients keep a hidden copy, so nothing is lost.
             withdraw_event_as_error(connector, event, entry).await?
         } else {
             SyncEntry { detail: format_withdrawal_advice(&connector.config.name, &event, is_mass_loss), ..entry }
@@ -181,8 +188,10 @@ impl MispConnector {
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: reason.to_owned(), by }
     }
 
-    /// Publishes an empty last version of an event that was deleted on the server or may no longer be shared, so that every holder deletes
-    /// its content, and withdraws the versions before it.
+    /// Takes back an event that we shared from a MISP server, after it was deleted there or may no longer be
+    /// shared. First publishes an empty last version, so that every holder deletes its content, and then withdraws
+    /// the versions before it. `event` is the UUID that the operator typed. Returns the report on publishing the
+    /// empty version.
     pub async fn withdraw(&self, event: &str) -> Result<PublishResponse, ServiceError> {
         let invalid = |_| ServiceError::usage_error(format!("invalid event UUID `{event}`"));
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
@@ -193,7 +202,7 @@ impl MispConnector {
         let entry =
             find_withdrawable_entry(state, &uuid).ok_or_else(|| not_withdrawable_error(event, &self.config.name))?;
 
-        // Lock the event against edits, and build its empty version.
+        // Lock the event against edits. `version` is the one now published, and `last_version` its empty successor.
         let contributions = &self.events.contributions;
         let now = self.hub.now();
         let _lock =
@@ -208,6 +217,8 @@ impl MispConnector {
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let request = self.withdrawal_request(uuid, "deleted or restricted on the server");
             cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&request, version))?;
+
+            // `may_return` lets the event be shared again if the server republishes it.
             state.record_outcomes(vec![(uuid, SyncEntry { may_return: true, ..entry.into_withdrawn() })])?;
             // Keep it out of the next run's report.
             state.take_changed();

@@ -20,12 +20,14 @@ const CLOCK_SKEW_S: u64 = 300;
 const PAGES_MAX: usize = 20;
 
 /// Imports the new proposals (suggested changes to events) of a MISP server's local organisations. Those of other
-/// organisations arrive through their own hubs.
+/// organisations arrive through their own hubs. A proposal does not change its event's timestamp, so proposals are
+/// listed separately, from a saved time (the cursor) that this call advances.
 pub(super) async fn pull_and_share_proposals(
     connector: &MispConnector,
     source: &PullSource,
     state: &mut SyncState,
 ) -> Result<()> {
+    // Only a server can be asked for proposals, not a static feed.
     let PullSource::Server(server) = source else { return Ok(()) };
 
     // List the proposals since the time at which the last run stopped.
@@ -39,7 +41,9 @@ pub(super) async fn pull_and_share_proposals(
     creators.remove(&server.fetch_own_organisation().await?.1);
     let by_event = group_by_event(connector, listed, &creators)?;
 
-    // Where the next run resumes. A list that was cut short may end in the middle of a second.
+    // The next run resumes after the newest proposal. A list that was cut short may end in the middle of a second,
+    // so repeat that second, as long as we still advance. Stay a little in the past, in case the server's clock is
+    // slow.
     let listed_until = if is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
     let mut cursor = listed_until.min(now.saturating_sub(CLOCK_SKEW_S));
 
@@ -52,6 +56,7 @@ pub(super) async fn pull_and_share_proposals(
         }
     }
 
+    // Save the cursor, but never earlier than where this run began.
     Ok(state.set_cursor(PullCursor { proposals_since: Some(cursor.max(since)), ..state.cursor().clone() })?)
 }
 

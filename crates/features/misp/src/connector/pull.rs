@@ -108,7 +108,8 @@ fn build_pulled_entry(
     Ok(SyncEntry { is_theirs, failures, ..SyncEntry::new(waiting.version, outcome, detail) })
 }
 
-/// Reads the event index of a MISP server or feed, and queues the events that are new or changed for fetching.
+/// First step of a pull: reads the event index of a MISP server or feed, and queues the new and changed events in
+/// `state`. They are downloaded later, one by one, so a run can be interrupted at any point.
 async fn queue_new_and_changed_events(
     connector: &MispConnector,
     source: &PullSource,
@@ -120,18 +121,24 @@ async fn queue_new_and_changed_events(
     if !is_same_basis {
         requeue_unshared_events(state)?;
     }
+
+    // A publish may be held (delayed) so that it can be cancelled. Queue again those that expired during an outage,
+    // and note those that have gone out.
     requeue_expired_holds(connector, state)?;
     record_ended_holds(connector, state)?;
 
-    // Under changed rules the index must be read again, even if it is the same.
+    // Stop if the HTTP entity tag shows that the index is unchanged. Under changed rules, read it regardless.
     let known_etag = if is_same_basis { state.cursor().etag.clone() } else { None };
     let Some(mut index) = source.fetch_index(known_etag.as_deref()).await? else { return Ok(()) };
+
+    // We pushed some events under a substitute UUID that MISP accepts. Map those back, or they would look new.
     restore_pushed_uuids(&mut index.events, state);
 
     // Queue the new events. The queue is bounded, so some may be left out.
     let local_creators = source.fetch_local_creators(&connector.config).await?;
     state.left_out = state.record_outcomes(select_new_events(&index.events, local_creators.as_ref(), state))?;
 
+    // For a server, also note which events have vanished, and when each was last sighted.
     if connector.config.kind == MispSourceKind::Server {
         missing::record_unlisted(state, &index.events)?;
         sightings::record_last_sighting_times(state, &index.events)?;
@@ -233,8 +240,9 @@ fn rules_digest(connector: &MispConnector) -> String {
     HEXLOWER.encode(&domain::NATIVE.digest(&pieces))
 }
 
-/// Downloads, checks and publishes one event. After an error at the server or this hub, the event is retried in the
-/// next run.
+/// Downloads one queued event from a MISP server or feed, checks it, and shares it with the other hubs. `waiting`
+/// is its entry in the queue. `Ok` has the outcome and its reason, even if the event turns out to be unusable.
+/// `Err` is a fault at the server or this hub, after which the event is retried in the next run.
 async fn download_and_publish_event(
     connector: &MispConnector,
     source: &PullSource,
@@ -242,6 +250,7 @@ async fn download_and_publish_event(
     event: &ObjectUuid,
     waiting: &SyncEntry,
 ) -> Result<OutcomeWithReason> {
+    // No download is needed if we have this version already, or somebody else owns the event.
     if let Some(resolution) = decide_without_fetching(connector, event, waiting)? {
         return Ok(resolution);
     }
@@ -251,7 +260,8 @@ async fn download_and_publish_event(
         ControlFlow::Break(outcome) => return Ok(outcome),
     };
 
-    // Acquired after the download: a slow server must not keep accounts from writing.
+    // Parsing shares a limit with clients' uploads. Take the permit only after the download, so that a slow server
+    // cannot keep clients from writing.
     let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
     let contribution = match parse_event(connector, *event, document).await? {
         Ok(contribution) => contribution,
@@ -266,6 +276,8 @@ async fn download_and_publish_event(
     if !contribution.is_published && connector.config.kind == MispSourceKind::Server {
         return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
     }
+
+    // Record this source as the event's owner, and publish it.
     claim_and_publish(connector, state, event, contribution, waiting).await
 }
 
@@ -291,7 +303,9 @@ async fn claim_and_publish(
     publish_event(connector, contribution, waiting).await
 }
 
-/// Downloads an event with its custom clusters. Breaks with the outcome if there is nothing to publish.
+/// Downloads an event from a MISP server or feed, with its custom clusters (descriptions of threat actors and the
+/// like). Returns `Continue` with the JSON, or `Break` with the reason why there is nothing to publish. An `Err`,
+/// such as a network failure, leaves the event to be retried.
 async fn download_event(
     connector: &MispConnector,
     source: &PullSource,
@@ -307,11 +321,13 @@ async fn download_event(
         }
         Err(error) => return Err(error),
     };
+
+    // The event is a hub's own MISP rendering of, say, a STIX bundle. Publishing it would duplicate the original.
     if is_converted_copy(event, &document) {
         return skip(SyncOutcome::NotOurs, "a hub converted this event from an object of another format");
     }
 
-    // A server's event has only the tags of its custom clusters.
+    // A server's event only names its custom clusters in tags, so fetch them separately.
     let document = match source {
         PullSource::Server(server) => {
             clusters::fetch_and_attach(server, document, &host_organisation(&connector.hub)).await?
@@ -379,15 +395,18 @@ fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, wa
 }
 
 /// Returns the outcome of pulling a MISP event if it is clear without a download: somebody else owns the event, or
-/// the hub has this version already. Returns `None` if the event must be fetched.
+/// the hub has this version already. Only an event's owner, who first published it, may update it. Returns `None`
+/// if the event must be fetched. `waiting` is its queue entry, with the version that the server lists.
 fn decide_without_fetching(
     connector: &MispConnector,
     event: &ObjectUuid,
     waiting: &SyncEntry,
 ) -> Result<Option<OutcomeWithReason>> {
+    // The claim pairs the event with the organisation that stands for this server.
     let claim = ownership_claim(connector.events.resolve_stored_uuid(event)?, owner_organisation(connector), None);
     if waiting.is_theirs {
-        // Releases up to 0.2.0 recorded ownership only in the connector's state.
+        // We have published it for this server before. Releases up to 0.2.0 noted that only in the connector's
+        // state, so record the ownership at the hub too.
         connector.publisher.assign_to_organisation(&claim.object, &claim.organisation)?;
     }
 
@@ -415,6 +434,7 @@ fn decide_without_fetching(
         }
     }
 
+    // Within this hub, too, one source must not overwrite another's event.
     if connector.events.contributions.is_owned_by_others(&claim.object, &claim.organisation)? {
         return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
     }

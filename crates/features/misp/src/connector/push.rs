@@ -179,20 +179,23 @@ fn is_up_to_date(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
         && !context::needs_context_push(entry, fingerprint)
 }
 
-/// Selects the events to push to a MISP server: `updates` were pushed before and have changed, and `offers` may be
-/// missing there. Events that came from the server are never pushed back.
+/// Selects the events to push to a MISP server, by comparing those it may see now (`visible`) with what it was sent
+/// (`state`). `updates` were pushed before and have changed, and `offers` may be missing there. With `retries`,
+/// events that the server stored incompletely are due again.
 fn select_due_events(
     connector: &MispConnector,
     state: &SyncState,
     visible: &BTreeMap<ObjectUuid, EventFingerprint>,
     retries: bool,
 ) -> DueEvents {
+    // Taking content back from the server is suspended at times, such as during a passing policy error.
     let may_retract = retraction::retractions_allowed(connector);
     let mut updates = Vec::new();
     let mut offers = Vec::new();
 
     for (event, fingerprint) in visible {
         match state.get(event) {
+            // Never push an event back to where it came from.
             Some(entry) if entry.outcome.is_from_server() => {}
             Some(entry) if entry.progress().was_pushed => {
                 // Policy can change what the server may see of an event, without a new version.
@@ -201,7 +204,11 @@ fn select_due_events(
                     updates.push((*event, *fingerprint));
                 }
             }
+
+            // Not pushed, but this version is dealt with: the server declined it, for example.
             Some(entry) if !is_outdated(entry, fingerprint, retries) => {}
+
+            // Never offered, or due for another attempt.
             _ => offers.push((*event, *fingerprint)),
         }
     }
@@ -292,13 +299,16 @@ impl EventPush<'_> {
         Ok(left_out == 0)
     }
 
-    /// Pushes the event to the MISP server and records the outcome. `view` is a digest of what the server may see.
+    /// Pushes the event to the MISP server, and records the outcome in `state`, from which the next run decides
+    /// whether to push again. `view` is a digest of what the server may see of the event, kept to notice later
+    /// changes. An error is counted in `failures`, which decides whether the run goes on.
     async fn push_and_record_outcome(
         &self,
         state: &mut SyncState,
         view: u64,
         failures: &mut FailureCounter,
     ) -> Result<()> {
+        // Assume that the event arrives: the server may store it even if we never get the response.
         let before = self.previous_progress();
         let mut progress = SyncProgress { was_pushed: true, ..before };
 
@@ -316,6 +326,7 @@ impl EventPush<'_> {
                 self.record_entry(state, SyncEntry::new(self.version, SyncOutcome::Failed, reason), progress)?;
             }
             Err(error) => {
+                // Record the failure first, so that it is kept even if the run ends here.
                 let failed = failed_push_entry(self.previous.cloned(), self.version, &error);
                 self.record_entry(state, failed, progress.with_failed_update())?;
                 failures.record_failure_or_abort(error)?;
@@ -336,8 +347,9 @@ impl EventPush<'_> {
             && matches!(previous.outcome, SyncOutcome::Pushed | SyncOutcome::Incomplete | SyncOutcome::StillThere)
     }
 
-    /// Pushes the event, and deletes elements that the server is no longer allowed to have. Returns `None` if there
-    /// is nothing to push. After an error, the next run retries.
+    /// Makes a MISP server's copy of the event match what it may have now: adds or updates the event, and deletes
+    /// (retracts) elements that are no longer allowed there, such as an attribute that became confidential. Returns
+    /// the outcome to record, or `None` if there is nothing to push. After an error, the next run retries.
     async fn push_and_retract_elements(
         &self,
         state: &mut SyncState,
@@ -345,7 +357,8 @@ impl EventPush<'_> {
     ) -> Result<Option<SyncEntry>> {
         let mut undeleted = 0;
 
-        // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
+        // First try to blank each element as well as flag it deleted. Some MISP versions ignore that, so fall back
+        // to the bare flag.
         for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
             let Some(remote) = self.server.fetch_remote_copy(&self.event).await? else {
                 return self.add_to_server(state, progress).await;
@@ -353,8 +366,14 @@ impl EventPush<'_> {
 
             match self.update_on_server(remote, deletion).await? {
                 UpdateAttempt::Finished(entry) => return Ok(Some(entry)),
+
+                // The server may no longer see the event at all.
                 UpdateAttempt::Hidden => return Ok(None),
+
+                // Go on to the next way of deleting.
                 UpdateAttempt::DeletionsIgnored { remaining } => undeleted = remaining,
+
+                // Nothing was sent, because it would change nothing. Do not try again now.
                 UpdateAttempt::Skipped { remaining } => {
                     undeleted = remaining;
                     break;
@@ -362,15 +381,19 @@ impl EventPush<'_> {
             }
         }
 
+        // The server still has `undeleted` elements that it must not keep. Report that as the outcome.
         let first_attempt = SyncEntry::new(self.version, SyncOutcome::StillThere, "");
         Ok(Some(retraction::ignored_deletion_entry(self.previous.unwrap_or(&first_attempt), self.version, undeleted)))
     }
 
-    /// Creates the event on a server that does not have it. Returns `None` if there is nothing to push.
+    /// Creates the event on a MISP server that does not have it, and checks what arrived. Returns the outcome to
+    /// record (pushed, incomplete or declined), or `None` if the server may no longer see the event. `progress` is
+    /// updated to say whether this hub created the server's copy.
     async fn add_to_server(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
         let Self { connector, server, event, version, .. } = *self;
 
-        // Respect a deletion on the server: only a new version is pushed again.
+        // The server had this very version before, so somebody deleted it there. Respect that until there is a new
+        // version.
         if progress.is_verified && self.was_version_stored() {
             return Ok(Some(SyncEntry::new(version, SyncOutcome::Declined, "it was deleted on the server")));
         }
@@ -383,7 +406,7 @@ impl EventPush<'_> {
         let Some((expected, body)) = serialised.await? else { return Ok(None) };
         let expected = expected?;
 
-        // Recorded first: the server may store it even if the response is lost.
+        // Save our intent before sending, because the server may store the event even if the response is lost.
         progress.was_added = true;
         state.record_progress(vec![(event, *progress)])?;
         if let Some(reason) = server.check_for_refusal(server.add_event(body).await).await? {
@@ -398,11 +421,14 @@ impl EventPush<'_> {
         Ok(Some(verify_push(version, &expected, stored.as_ref())))
     }
 
-    /// Brings `remote`, the server's copy, in line with what the server may see now.
+    /// Makes one attempt to bring `remote`, a MISP server's copy of the event, in line with what that server may
+    /// see now. Sends new content, and deletes what we have since removed or restricted, in the way that `deletion`
+    /// says. Elements that the server's own users added are kept.
     async fn update_on_server(&self, remote: RemoteCopy, deletion: DeletionMode) -> Result<UpdateAttempt> {
         let Self { connector, server, event, .. } = *self;
 
-        // Load the event as policy lets the server see it, and the elements that this hub knows of.
+        // Load the event as the server may see it. `known` lists the elements of all our versions, to tell them
+        // from the server's own.
         let Some(mut body) = connector.read_as_server_account(move |reader| load_document(reader, event)).await? else {
             return Ok(UpdateAttempt::Hidden);
         };
@@ -414,18 +440,23 @@ impl EventPush<'_> {
         // Compare the two copies, and mark what the server must delete.
         let missing = MissingOnServer::from_comparison(&RemoteCopy::from_outgoing_event(fields)?, &remote);
         let update = add_retractions(fields, &remote, &known, deletion);
+
+        // Each push alerts the server's users, so send nothing that would change nothing.
         let is_current = missing.describe().is_none() && !update.differs;
         if let Some(outcome) = self.outcome_if_unchanged(&remote, is_current, &update.removed) {
             return Ok(outcome);
         }
 
-        // Proposals would keep a removed value. Deleting them changes the server's copy, and ours must be newer.
+        // A proposed change to an attribute would keep its value on the server, so delete such attributes
+        // separately. That advances the server's timestamp, and MISP accepts our update only if it is newer.
         let is_removed = |element: &ObjectUuid| update.removed.contains(element);
         if let Some(changed) =
             retraction::delete_attributes_with_proposals(server, &event, &remote, &is_removed).await?
         {
             raise_timestamp_above(fields, changed.saved);
         }
+
+        // Note what the server should end up with, free its old copy, and send.
         let expected = RemoteCopy::from_outgoing_event(fields)?;
         drop(remote);
         self.send_and_verify_update(body, &expected, &update.removed).await
@@ -450,7 +481,9 @@ impl EventPush<'_> {
         Some(UpdateAttempt::Skipped { remaining: remote.count_undeleted(&|element| removed.contains(element)) })
     }
 
-    /// Sends an updated event to the MISP server, and checks that it has stored it and deleted the `removed` elements.
+    /// Sends the updated event in `body` to the MISP server, and checks the result. The server should afterwards
+    /// have everything in `expected`, and none of the `removed` elements. Returns `DeletionsIgnored` if some of
+    /// those survive, so that the caller can try another way of deleting them.
     async fn send_and_verify_update(
         &self,
         body: Value,
@@ -459,6 +492,7 @@ impl EventPush<'_> {
     ) -> Result<UpdateAttempt> {
         let Self { server, event, version, .. } = *self;
         if let Some(reason) = server.check_for_refusal(server.edit_event(&event, &body).await).await? {
+            // A refusal is more serious if it leaves data on the server that must be deleted.
             let entry = if removed.is_empty() {
                 SyncEntry::new(version, SyncOutcome::Declined, reason)
             } else {
@@ -466,6 +500,8 @@ impl EventPush<'_> {
             };
             return Ok(UpdateAttempt::Finished(entry));
         }
+
+        // Events can be huge, so free ours before downloading the server's.
         drop(body);
 
         // MISP reports success even if it ignores a part of the update, so read the event back.

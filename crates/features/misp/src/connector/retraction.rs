@@ -62,8 +62,9 @@ fn record_pending(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailabil
     Ok(())
 }
 
-/// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome. Stops
-/// after repeated failures.
+/// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome in
+/// `state`. An event that is gone for good is deleted there. One that may be allowed again is only emptied, because
+/// MISP never accepts a deleted event a second time. Stops after repeated failures.
 pub(super) async fn retract_events(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -77,10 +78,12 @@ pub(super) async fn retract_events(
     for (event, unavailability) in events {
         let Some(previous) = state.get(&event).cloned() else { continue };
         let known = match unavailability {
-            // Elements that were added on the server stay.
+            // List the elements that came from us, so that those added on the server stay.
             Unavailability::Temporarily => {
                 Some(connector.read_as_server_account(move |reader| reader.collect_known_elements(&event)).await?)
             }
+
+            // Without such a list, everything goes.
             Unavailability::Permanently => None,
         };
 
@@ -90,6 +93,7 @@ pub(super) async fn retract_events(
                 failures.record_success();
             }
             Err(error) => {
+                // Keep the earlier outcome, and add the error and one more failed attempt.
                 let marks = Some(previous.progress().with_failed_update());
                 state.record_outcomes(vec![(event, SyncEntry { detail: error_message(&error), marks, ..previous })])?;
                 failures.record_failure_or_abort(error)?;
@@ -100,13 +104,16 @@ pub(super) async fn retract_events(
     Ok(())
 }
 
-/// Removes an event from the server: empties the `known` elements or, if that is `None`, deletes the whole event.
+/// Takes one event back from a MISP server: empties the `known` elements (those that came from us) or, if that is
+/// `None`, deletes the whole event. `previous` records our last sync of it. Returns the new record, which says
+/// whether the content is gone or still there.
 async fn empty_or_delete_event(
     server: &MispServerClient,
     event: &ObjectUuid,
     known: Option<&KnownElements>,
     previous: &SyncEntry,
 ) -> Result<SyncEntry> {
+    // `was_added` means that this hub created the server's copy. Only then may we remove it.
     let was_added = previous.progress().was_added;
     if known.is_none() && was_added && server.has_event(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
@@ -114,7 +121,7 @@ async fn empty_or_delete_event(
     }
     let Some(remote) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
 
-    // This hub did not create the server's event, which may be an unrelated one with the same UUID.
+    // The server's event may be an unrelated one with the same UUID, so leave it to the operator.
     if !was_added {
         return Ok(refused_deletion_entry(
             previous.version,
@@ -122,13 +129,19 @@ async fn empty_or_delete_event(
         ));
     }
 
+    // Each attempt alerts the server's users, so after repeated failures we try ever less often. In between, only
+    // report what is left.
     if is_backing_off(previous) {
         return Ok(build_final_retraction_entry(&remote, known, previous));
     }
+
+    // The event is still there, by intent or because the server refused to delete it.
     empty_remote_event(server, event, remote, known, previous).await
 }
 
-/// Deletes the `known` elements (all, if `None`) from `remote`, the MISP server's copy of an event.
+/// Strips an event on a MISP server of content that it may no longer have, while the event itself stays. Deletes
+/// the `known` elements (those that came from us; all, if `None`) from `remote`, the server's copy. Returns the
+/// sync record that follows `previous`, which says whether anything is left.
 async fn empty_remote_event(
     server: &MispServerClient,
     event: &ObjectUuid,
@@ -138,13 +151,17 @@ async fn empty_remote_event(
 ) -> Result<SyncEntry> {
     let must_remove = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
 
-    // Also discard proposals for new attributes. MISP only hides discarded proposals.
+    // Proposals (suggested changes) contain values too. Discard those for new attributes, though MISP only hides
+    // them.
     for proposal in &remote.proposals {
         server.check_for_refusal(server.discard_proposal(*proposal).await).await?;
     }
+
+    // A proposal on an existing attribute repeats its value, and goes only if the attribute is deleted for good.
     remote = delete_attributes_with_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
 
-    // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
+    // First try to blank each element as well as flag it deleted. Some MISP versions ignore that, so fall back to
+    // the bare flag.
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
         if is_empty(&remote, must_remove) {
             break;

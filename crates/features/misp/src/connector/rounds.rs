@@ -85,13 +85,16 @@ impl MispConnector {
         self.push_after_pull(pull_report, pull_result).await
     }
 
-    /// Runs the push of a round. If both fail, the pull's error is the one that is returned.
+    /// Second half of a scheduled sync with a MISP server: sends it our changes, after the pull has fetched its
+    /// own. This runs even if the pull failed, because withdrawn content must still be taken back. Returns the
+    /// result of the whole round; if both halves fail, that is the pull's error.
     async fn push_after_pull(
         &self,
         pull_report: Option<SyncReport>,
         pull_result: Result<(), ConnectorFailure>,
     ) -> Result<(), ConnectorFailure> {
-        // The server's own events must be known before anything is pushed. Retractions are sent in any case.
+        // Push new events only if that is configured, and we know which events are the server's own (`is_listed`).
+        // Otherwise just update or take back what was pushed before.
         let is_listed = pull_result.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
         let pushes = self.config.push && is_listed;
         let push_report =
@@ -99,9 +102,11 @@ impl MispConnector {
 
         let was_idle_update = !pushes && push_report.events.is_empty() && push_report.error.is_none();
         if pull_result.is_err() || was_idle_update {
-            // Keep the pull's report for `status`, because it is more informative than the push's.
+            // The push has overwritten the report that `status` shows. Restore the pull's, which says more here.
             *self.last_report.lock() = pull_report;
         }
+
+        // Even when returning the pull's error, respect a pause that the server asked for during the push.
         pull_result.map_err(|failure| failure.with_retry_after(push_report.retry_after))?;
         push_report.to_result()?;
 

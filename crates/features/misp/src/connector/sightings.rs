@@ -34,18 +34,21 @@ pub(super) fn events_with_new_sightings<'b>(
     })
 }
 
-/// Sends a MISP server the new sightings (reports that a value was seen) of the events that it may see, in
-/// anonymised form. Stops after repeated failures.
+/// Sends a MISP server the new sightings (reports that a value was seen) of the `visible` events, those that it may
+/// see. The sightings are anonymised. `state` remembers what was sent, and counts it for the run's report. Stops
+/// after repeated failures.
 pub(super) async fn push(
     connector: &MispConnector,
     server: &MispServerClient,
     state: &mut SyncState,
     visible: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
+    // An event is due if both sides have it, and its sightings have changed since the last push.
     let due = Vec::from_iter(events_with_new_sightings(state, visible));
     let mut failures = FailureCounter::default();
 
     for (event, progress) in due {
+        // Read with the server's rights. If the event has become hidden meanwhile, there is nothing to send.
         let sightings =
             connector.read_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
                 Some(event) => reader.load_anonymised_sightings(event.uuid()),
@@ -196,7 +199,9 @@ async fn import_sightings(
     added.await
 }
 
-/// Keeps the sightings of the server's local organisations, and anonymous ones. Others arrive through their own hubs.
+/// Parses a MISP server's list of sightings (reports that a value was seen) for one `event`. The response has the
+/// form `{"response": [{"Sighting": {..}}]}`. Keeps those of the server's own organisations (`local_creators`), and
+/// anonymous ones. Others arrive through their own hubs.
 fn parse_local_sightings(
     event: ObjectUuid,
     response: &[u8],
@@ -215,6 +220,7 @@ fn parse_local_sightings(
         sighting: &'a RawValue,
     }
 
+    // Parse only the wrappers, and leave each sighting as JSON text.
     let unreadable = |_| ConnectorError::Unreadable("sightings/restSearch");
     let response: Response<'_> = serde_json::from_slice(response).map_err(unreadable)?;
 
@@ -224,7 +230,7 @@ fn parse_local_sightings(
         .map(|wrapped| wrapped.sighting.get())
         .filter(|sighting| is_local_or_anonymous(sighting, local_creators))
         .collect();
-    // Without their wrappers, the sightings have the form in which a server pushes them.
+    // Without their wrappers, the sightings have the form in which a server pushes them, so reuse that parser.
     pushed_sightings(event, format!("[{}]", local.join(",")).as_bytes(), now).map_err(unreadable)
 }
 

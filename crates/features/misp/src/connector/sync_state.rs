@@ -174,9 +174,12 @@ impl SyncState {
         storage.key_value_store(Dataset::MispConnectors).with_prefix(id)
     }
 
-    /// Loads the record of what has been synchronised with a MISP server. Its entries are spread over a fixed
-    /// number of stored rows (shards); a damaged shard starts empty.
+    /// Loads the record of which events have been synchronised with a MISP server, so that syncing resumes after a
+    /// restart. Its entries are spread over a fixed number of stored rows (shards), so that one event costs one
+    /// small write. A damaged shard starts empty, and its events are compared again. `server` is only used in log
+    /// messages.
     pub fn open(stored: KeyValueStore, server: &str) -> Result<Self, StoreError> {
+        // The row with the empty name says where the last pull stopped. If it is missing or damaged, start afresh.
         let cursor = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
 
         let mut shards = Vec::with_capacity(SHARDS);
@@ -200,7 +203,8 @@ impl SyncState {
             left_out: 0,
         };
 
-        // Earlier releases stored the details unencrypted, so rewrite those shards.
+        // An entry's details may quote a sensitive value. Earlier releases stored them unencrypted; saving those
+        // shards encrypts them.
         state.save(&unencrypted_shards)?;
         Ok(state)
     }

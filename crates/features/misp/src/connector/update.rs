@@ -50,7 +50,9 @@ pub(super) fn add_retractions(
     UpdateSummary { removed: builder.removed, differs }
 }
 
-/// Builds a version in which all elements that satisfy `must_remove` are deleted.
+/// Builds the JSON of an update that empties an event on a MISP server: its title is overwritten, and its tags and
+/// all elements that satisfy `must_remove` are deleted. MISP keeps whatever an update omits, so each of them is
+/// taken from `remote`, the server's copy, and listed as deleted.
 pub(super) fn build_emptied_event(
     event: &ObjectUuid,
     remote: &RemoteCopy,
@@ -61,10 +63,12 @@ pub(super) fn build_emptied_event(
     let event_fields = [
         ("uuid", portable_uuid(event).hyphenated().into()),
         ("info", DELETED.into()),
+        // MISP accepts only an update that is newer than its copy.
         ("timestamp", remote.saved.saturating_add(1).to_string().into()),
         // MISP forwards the emptied event to the organisation's other servers only if it is published.
         ("published", true.into()),
         ("locked", true.into()),
+        // Other organisations may still be entitled to the content, and must not receive the deletion.
         ("distribution", OWN_ORGANISATION.into()),
         ("Tag", remote.tags.iter().map(deleted_tag).collect()),
     ];
@@ -74,6 +78,7 @@ pub(super) fn build_emptied_event(
         fields.insert(list.to_owned(), build_list_deletions(list, remote, must_remove, deletion).into());
     }
 
+    // MISP would ignore our changes to a deleted object's attributes as too old, unless they have no timestamp.
     unstamp_deleted_objects(&mut fields);
     json!({ "Event": fields })
 }
@@ -125,8 +130,10 @@ impl UpdateBuilder<'_> {
         differs
     }
 
-    /// Compares one list of an outgoing element, such as `Attribute`, with the server's. Changed members get a
-    /// later timestamp, and retractions are appended. Returns whether the server's list differs.
+    /// Prepares one list of an outgoing MISP event or object, such as `Attribute`, so that the server really
+    /// applies it. MISP ignores members that are not newer, and keeps those that are omitted. So changed members
+    /// get a later timestamp, and removed ones are appended as deletions. `remote_members` is the server's list,
+    /// and `inherited` has the parent's handling labels. Returns whether the two lists differ.
     fn reconcile_list(
         &mut self,
         element: &mut Fields,
@@ -134,6 +141,7 @@ impl UpdateBuilder<'_> {
         remote_members: &[RemoteCopy],
         inherited: EffectiveLabels,
     ) -> bool {
+        // Create the list if we have none, since deletions may have to go into it.
         let members = element.entry(list).or_insert_with(|| Value::Array(Vec::new()));
         let Some(members) = members.as_array_mut() else { return false };
         let positions = index_by_uuid(members);
@@ -149,11 +157,13 @@ impl UpdateBuilder<'_> {
                 matched += 1;
                 differs |= self.reconcile_member(list, member, remote, inherited);
             } else if let Some(deletion) = self.retract_absent_member(list, uuid, remote) {
+                // It came from us, and we no longer send it.
                 members.push(deletion.into());
                 differs = true;
             }
         }
 
+        // Any of our members that found no counterpart is new to the server.
         let has_new_members = matched < positions.len();
         differs || has_new_members
     }
@@ -242,7 +252,8 @@ fn differs_from_remote(element: &Fields, remote: &RemoteCopy) -> bool {
 }
 
 /// Builds the JSON that makes a MISP server delete `remote`, an element of its `list` (such as `Object`), and those
-/// of its attributes that satisfy `must_remove`.
+/// of its attributes that satisfy `must_remove`. MISP only flags a deleted element and keeps its value, so
+/// `deletion` says whether to overwrite the content as well.
 fn build_deletion(
     list: &str,
     remote: &RemoteCopy,
@@ -250,14 +261,18 @@ fn build_deletion(
     deletion: DeletionMode,
 ) -> Fields {
     let mut element = match deletion {
+        // The flag, and placeholders in place of the content.
         DeletionMode::Emptied => nothing_said(list),
+
+        // Only the flag, for MISP versions that reject an emptied element.
         DeletionMode::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
     };
     if remote.has_file && deletion == DeletionMode::Emptied {
         empty_file(&mut element);
     }
 
-    // MISP applies the change only if its timestamp is later than that of its own copy.
+    // MISP applies the change only if its timestamp is later than that of its own copy. The distribution keeps the
+    // deletion from spreading to other organisations, which may still be entitled to the element.
     element.insert("uuid".into(), remote.uuid.map(|uuid| uuid.hyphenated()).into());
     element.insert("distribution".into(), OWN_ORGANISATION.into());
     element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());

@@ -116,30 +116,39 @@ impl Contributions {
         Ok(true)
     }
 
-    /// Loads a part of a draft, with at least the elements that have any of the terms. Returns `None` if the draft
-    /// must be read whole.
+    /// Loads just enough of a draft (a saved, unpublished MISP event) to answer a search: at least the elements
+    /// that have any of the `terms`. Looking up one address then does not parse a huge event. Returns `None` if
+    /// this shortcut does not work, and the draft must be read whole.
     pub(crate) fn load_part(
         &self,
         entry: &ContributionEntry,
         terms: &[SearchTerm],
     ) -> Result<Option<DraftPart>, StoreError> {
+        // The draft must be stored in pieces (have a layout), and no term may match the event as a whole.
         let Contribution { event, layout: Some(layout), .. } = &entry.contribution else { return Ok(None) };
         if !terms.iter().all(|term| selects_elements(term, event)) {
             return Ok(None);
         }
+
+        // Look the terms up in the draft's index, and load those elements. The head is the piece with the event's
+        // own fields and its newest elements.
         let Some(positions) = self.find_positions(entry, terms)? else { return Ok(None) };
         let Some(mut head) = self.queue.load_decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
         let Some(elements) = self.load_elements(layout, take(&mut head.recent), &positions)? else { return Ok(None) };
 
-        // A draft may only add to a published version, whose matching elements then belong to the part too.
+        // A draft may be stored as additions to a published version (its base), whose matching elements we need
+        // too.
         let base = match self.find_base_version(entry, layout)? {
             Some(base) => base.open_part(terms)?,
             None => None,
         };
+
+        // There should be a base, but it cannot be opened.
         if base.is_some() != layout.base.is_some() {
             return Ok(None);
         }
 
+        // Join the pieces into a small event, and derive its sharing restrictions.
         Ok(assemble_document(&head, base, &elements, &[])
             .and_then(|document| self.compute_part_markings(&head, &document)))
     }

@@ -98,20 +98,20 @@ impl DraftHead {
         is_plain.then(|| self.append_members_and_chunk(members, &restricted))
     }
 
-    /// Adds new `members` of a draft event (such as attributes) to its search index. Returns those whose marking
-    /// restricts them further than the event.
-    ///
-    /// `units` are the event's separately marked pieces. One that belongs to no new member is indexed at
-    /// `default_position`, or skipped if that is `None`.
+    /// Adds new `members` of a draft MISP event (attributes and objects) to its search index. Returns those that
+    /// are more restricted than the event, such as a confidential address in a public report. `units` is the parsed
+    /// event, split into pieces that each have their own sharing rules (marking). A unit that belongs to no new
+    /// member is indexed at `default_position`, or skipped if that is `None`.
     fn index_units(
         &mut self,
         members: &[EventMember<'_>],
         units: &Units,
         default_position: Option<u32>,
     ) -> HashSet<ObjectUuid> {
+        // The index refers to members by position, numbered on from the existing ones.
         let positions = self.assign_positions(members);
 
-        // The first unit is the event itself.
+        // The first unit is the event itself. Derive from it which markings add no restriction.
         let unrestricted = units.first().map(|container| DraftProfile::unrestricted_markings(&container.marking));
 
         let mut terms = DraftTermCollector::default();
@@ -122,6 +122,7 @@ impl DraftHead {
                 continue;
             };
 
+            // Collect the unit's search terms, and count its fields towards the event's size limit.
             terms.add(&unit, position);
             self.fields += unit.attributes.len() as u64;
 
@@ -141,7 +142,10 @@ impl DraftHead {
         numbered.filter_map(|(member, position)| Some((member.uuid?, position))).collect()
     }
 
-    /// Adds members, and returns the chunks that they fill.
+    /// Appends `members` (attributes and objects) to a stored draft event. They collect in `self.recent`, and each
+    /// time that reaches `CHUNK_BYTES` they move into a chunk that is never rewritten, which keeps later additions
+    /// cheap. Returns the new chunks for the caller to store. Members whose UUID is in `context` stay out of the
+    /// chunks.
     fn append_members_and_chunk(
         &mut self,
         members: &[EventMember<'_>],
@@ -154,6 +158,8 @@ impl DraftHead {
             let element = DraftElement { position: self.next, is_object, text: member.text.to_owned() };
             self.next += 1;
 
+            // Some members are needed whenever any part of the draft is read: those that can restrict others, such
+            // as by naming one as an attack's target, and those without a UUID.
             if member.names_target || member.uuid.is_none_or(|uuid| context.contains(&uuid)) {
                 self.context.push(element);
                 continue;
@@ -162,6 +168,7 @@ impl DraftHead {
             self.recent.push(element);
             bytes += member.text.len();
             if bytes >= CHUNK_BYTES {
+                // A chunk is identified by the position of its first element.
                 let full = take(&mut self.recent);
                 chunks.extend(full.first().map(|first| (first.position, codec::encode(&full))));
                 bytes = 0;

@@ -106,9 +106,10 @@ impl Contributions {
         Ok(base.profile()?.map(|profile| (layout, DraftHead::from_base(base.unit_count(), &profile))))
     }
 
-    /// Prepares a patch that appends elements to a draft event: computes their markings (sharing restrictions), and
-    /// records them in `head`, the draft's summary and index. Returns `None` if that cannot be done without the
-    /// whole event.
+    /// Prepares a patch that appends elements to a draft MISP event without reading all the existing ones: computes
+    /// their markings (sharing restrictions), and records them in `head`, the draft's summary and index. `base`
+    /// comes from the published version that the draft extends, if any. Nothing is saved yet. Returns `None` if the
+    /// whole event is needed after all.
     fn mark_and_append_elements(
         &self,
         layout: DraftLayout,
@@ -116,7 +117,8 @@ impl Contributions {
         base: Option<VerifiedView>,
         addition: &ElementAddition,
     ) -> Option<DraftPatch> {
-        // Mark a small event that has only the head's context and the new elements.
+        // Compute the markings on a small stand-in event: the new elements, and the existing ones that could
+        // restrict them.
         let change = SplitEvent::of(&addition.change)?;
         let new_members = Vec::from_iter(change.members.iter().map(|member| (member.list, member.text)));
         let assembled = assemble_document(&head, base, &[], &new_members)?;
@@ -128,10 +130,14 @@ impl Contributions {
         let SplitEvent { title, mut members, .. } = SplitEvent::of(&document)?;
         members.retain(|member| member.uuid.is_some_and(|uuid| uuids.contains(&uuid)));
         let chunks = head.append(&members, part.view.units())?;
+
+        // Give up if the new elements did not all come through, or if the event nears its size limit, which only a
+        // full parse checks.
         if members.len() != uuids.len() || head.fields > FIELDS_MAX {
             return None;
         }
 
+        // The profile sums up the whole draft's markings, now including the new ones.
         head.profile = codec::encode(&part.profile);
         let added_bytes = members.iter().map(|member| member.text.len() as u64).sum();
         Some(DraftPatch { part, document, title, layout, head, chunks, added_bytes })

@@ -274,12 +274,15 @@ impl ContributionQueue {
         Ok(entry)
     }
 
-    /// Stores `contribution` as published, and destroys the documents of its draft.
+    /// Records that a contribution, an event that an account saved at this hub, is now published. Its draft content
+    /// is no longer needed and is destroyed; only a small record of its organisation and authors remains. Updates
+    /// both the store and the in-memory `index`, and returns the new entry.
     fn mark_published_in_index(
         &self,
         index: &mut ContributionIndex,
         contribution: Contribution,
     ) -> Result<ContributionEntry> {
+        // With no draft content, there is no size to count and no storage layout.
         let contribution = Contribution {
             bytes: 0,
             layout: None,
@@ -289,7 +292,8 @@ impl ContributionQueue {
             ..with_short_title(contribution)
         };
 
-        // Reuse the draft's record if there is one.
+        // If there is an earlier record, overwrite it, and drop its document, cached search terms and separately
+        // stored pieces.
         let bytes = codec::encode(&contribution);
         let number = match index.get(&index_key(&contribution)) {
             Some(previous) => {
@@ -303,6 +307,7 @@ impl ContributionQueue {
         let entry = ContributionEntry { number, contribution };
         index.insert(index_key(&entry.contribution), entry.clone());
 
+        // The number of records is limited, so the oldest published ones may have to go.
         self.evict_oldest(index)?;
         Ok(entry)
     }

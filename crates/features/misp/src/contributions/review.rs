@@ -136,7 +136,9 @@ impl Contributions {
         self.claim_and_publish(operator, contribution, document, query, plan).await
     }
 
-    /// Claims an event for the organisation that submitted it, and publishes it. Also returns its UUID if accepted.
+    /// Publishes a submitted event that an operator has approved. First claims it, which records the submitting
+    /// organisation as its owner, and undoes that if publishing fails. `plan` is the operator's file of which hub
+    /// gets what, or empty. Returns the publisher's report, and the event's UUID if it was accepted.
     async fn claim_and_publish(
         self: &Arc<Self>,
         operator: Option<u32>,
@@ -147,10 +149,12 @@ impl Contributions {
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // Keep a copy, so that the author can still read the event if publishing is delayed.
         let copy = document.clone().into();
+
+        // Do not return a publishing error yet, because the claim must be undone first.
         let previous = self.claim_ownership(&contribution)?;
         let report = self.publisher.publish(operator, [plan, document].concat(), query).await;
 
-        // The claim stands only if the event was released or put on hold.
+        // The claim stands only if the event went out, or is on hold: delayed so that it can still be cancelled.
         let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
         let is_stored =
             report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));

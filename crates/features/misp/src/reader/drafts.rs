@@ -91,18 +91,22 @@ impl EventReader<'_> {
         Ok(own)
     }
 
-    /// Recreates the lost contribution entry of a visible event that the account's organisation owns, as after a
-    /// restore from backup. Its authors stay unknown.
+    /// Recreates the record that the account's organisation contributed an event. A restore from backup can lose
+    /// that record while the published event survives, and editing needs it. Does nothing unless the event is
+    /// visible, owned by this organisation and without a record. Its authors stay unknown.
     pub(crate) fn restore_contribution(&self, name: EventName) -> Result<()> {
+        // Clients may name an event by a number, so look up its UUID.
         let EventName::Uuid(event) = self.events.ids.resolve(name)? else { return Ok(()) };
         // Checked before locking too, so that nobody can lock another organisation's event.
         if self.version_without_entry(&event)?.is_none() {
             return Ok(());
         }
 
+        // Check again under the lock, since another request may have restored the record meanwhile.
         let Some(_lock) = self.contributions().try_lock(event) else { return Ok(()) };
         let Some(version) = self.version_without_entry(&event)? else { return Ok(()) };
 
+        // Write a minimal record: published, with no title, draft content or authors.
         self.contributions().queue.mark_published_and_destroy_document(Contribution {
             event,
             version,

@@ -23,9 +23,9 @@ pub(crate) struct ListWithEtag<T> {
 
 impl EventReader<'_> {
     /// Answers a conditional HTTP request for a list of events. Returns the list's `ETag`, and also the list unless
-    /// `is_known` says that the client has that tag. Tags are cached, so that `build` can often be skipped.
-    ///
-    /// `request` is the cache key. Pass `None` if the list depends on more than published events, sightings and local tags.
+    /// `is_known` says that the client has that tag. Tags are cached, so that a client that polls an unchanged list
+    /// does not cost a call of `build`. `request` is the cache key; pass `None` if the list depends on more than
+    /// published events, sightings and local tags.
     pub(crate) fn build_list_with_etag<T: AsRef<str>, E: From<StoreError>>(
         &self,
         request: Option<&str>,
@@ -33,11 +33,12 @@ impl EventReader<'_> {
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<ListWithEtag<T>, E> {
         let cache = &self.events.etags.0;
-        // A MISP server's lists also depend on what it has fetched.
+        // The cache is per account. A MISP server's lists also depend on what it has fetched, so that goes into the
+        // key.
         let fetches = if self.server_formats.is_some() { self.last_fetch_token()? } else { Vec::new() };
         let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
 
-        // A cached tag is of use only if the client has it, and the hub's local tags on events are unchanged.
+        // A cached `ETag` is of use only if the client has it, and no local tag (a label on an event) has changed.
         let cached = key
             .and_then(|key| cache.get(&key))
             .filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);
@@ -52,7 +53,8 @@ impl EventReader<'_> {
             _ => build_conditional_list(build()?, &is_known),
         };
 
-        // A cancelled scan ends early, and its list is incomplete.
+        // Cache the `ETag` with our position in the hub's changes, unless the request was cancelled: its list is
+        // then incomplete.
         if let Some(key) = key
             && !self.is_cancelled()
         {

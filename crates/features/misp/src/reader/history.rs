@@ -200,11 +200,9 @@ impl EventReader<'_> {
         Ok(Some(event))
     }
 
-    /// Replays an event's `versions` to learn which elements the account's MISP server may have received, so that it
-    /// can be told of those that were removed since.
-    ///
-    /// The content of a withdrawn or pruned version may be gone. Its outline, a stored list of its elements, is used
-    /// instead. A withdrawal counts as a further, empty version.
+    /// Replays an event's `versions` to learn which elements a MISP server may have received. MISP keeps an element
+    /// until told to delete it, so an address that was in version 1 but not in version 2 needs an explicit
+    /// deletion. `fetched` has the versions that this server downloaded, and `with_tags` also tracks removed tags.
     fn replay_versions(
         &self,
         event: &ObjectUuid,
@@ -213,24 +211,30 @@ impl EventReader<'_> {
         with_tags: bool,
     ) -> Result<EventHistory, StoreError> {
         let mut history = EventHistory::default();
+
+        // The content of a withdrawn version may be gone, as may that of a pruned one (an old edition of a feed,
+        // destroyed as routine). Its outline, a stored list of its elements, is used instead.
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.load_outlines(event)? } else { Vec::new() };
         let find_outline = |version| outlines.iter().find(|(outlined, _)| *outlined == version);
 
-        // A feed has thousands of pruned editions, so replay only those that this server may hold. An old edition
-        // that escaped pruning is no exception: without its successors, its deletions would look new each time.
+        // A feed has thousands of pruned editions, so replay only those with an outline, which this server may
+        // hold. An old edition that escaped pruning is no exception: without its successors, its deletions would
+        // look new each time.
         let last_pruned = if has_withdrawn { self.objects.last_pruned_version(event)? } else { None };
         let is_pruned = |version| Some(version) <= last_pruned;
         let mut relevant = versions.to_vec();
         relevant.retain(|handle| !is_pruned(handle.object.version) || find_outline(handle.object.version).is_some());
 
+        // Replay in order, leaving out the oldest versions if there is too much.
         let mut remaining = limit_to_replay_budget(&relevant).iter().peekable();
         while let Some(handle) = remaining.next() {
             let version = handle.object.version;
             let outline = find_outline(version).map(|(_, outline)| outline);
             self.replay_version(&mut history, handle, outline, fetched, with_tags)?;
 
-            // A run of withdrawn versions ends in an empty one. Pruning removes no values; the next edition does.
+            // A withdrawal removes everything, so a run of withdrawn versions is followed by an empty one. Pruning
+            // does not count: there, it is the next edition that removes values.
             let ends_withdrawn_run = handle.is_withdrawn && remaining.peek().is_none_or(|next| !next.is_withdrawn);
             if ends_withdrawn_run && !is_pruned(version) {
                 history.add(served_version(handle), false, std::iter::empty());
@@ -240,7 +244,9 @@ impl EventReader<'_> {
         Ok(history)
     }
 
-    /// Adds one earlier version of an event to `history`. Its `outline` lists the elements that the server got.
+    /// Adds one earlier version of an event to `history`, which works out what a MISP server must be told to
+    /// delete. `outline` is the stored list of the elements that the server got, and `fetched` has the versions
+    /// that it downloaded. With `with_tags`, removed tags are tracked too.
     fn replay_version(
         &self,
         history: &mut EventHistory,
@@ -250,6 +256,8 @@ impl EventReader<'_> {
         with_tags: bool,
     ) -> Result<(), StoreError> {
         let version = handle.object.version;
+
+        // The server may have skipped this version. Date its changes by the version that first brought them there.
         let timestamp = ObjectVersion(in_seconds(first_sent_version(version, fetched).0));
 
         // The content of a withdrawn version may be destroyed, but its outline remains.
@@ -260,7 +268,8 @@ impl EventReader<'_> {
             return Ok(());
         }
 
-        // A converted attribute's UUID could confirm a guess of its value, so send deletions only for fetched versions.
+        // In an event converted from another format, an attribute's UUID could confirm a guess of its value. So
+        // send deletions only for versions that the server really had.
         let was_fetched = fetched.contains(&version);
         if !was_fetched && is_converted(handle) {
             return Ok(());
@@ -270,6 +279,9 @@ impl EventReader<'_> {
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let earlier = self.open_superseded(handle)?;
         let portions = earlier.iter().flat_map(|(event, has_groups)| portions_for_server(event, *has_groups, is_feed));
+
+        // Track tags only if the server had them: on a first import, MISP attaches even tags that are marked as
+        // deleted.
         history.add(timestamp, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
         Ok(())
     }
@@ -286,10 +298,11 @@ impl EventReader<'_> {
         Ok(is_retired.then(|| self.empty_placeholder(&handle)))
     }
 
-    /// Returns the events that the account once fetched and that are now withdrawn or hidden, so that it gets an
-    /// empty [tombstone](Self::build_tombstone) instead. After the first call, only these and changed events are
-    /// read.
+    /// Returns the events that the account's MISP server once fetched, and that are now withdrawn or hidden from
+    /// it. It would keep its copies if we merely stopped listing them, so it is offered an empty version of each, a
+    /// [tombstone](Self::build_tombstone). After the first call, only these and changed events are read.
     pub(crate) fn fetched_events_with_tombstone(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        // The cache has the last result (the "retired" events), and a checkpoint from which to ask for changes.
         let cache = &self.events.retired.0;
         let account = self.account.id;
         let cached = cache.get(&account);
@@ -297,6 +310,7 @@ impl EventReader<'_> {
             self.objects.find_changes_since(cached.as_ref().map(|(checkpoint, _)| checkpoint))?;
 
         let candidates = match (cached, changed) {
+            // Check the union of the last result and what has changed since.
             (Some((_, retired)), Some(changed)) => &retired | &changed,
             // Without a usable cache, check every event that the account has ever fetched.
             _ => {

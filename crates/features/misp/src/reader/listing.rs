@@ -102,13 +102,17 @@ impl LocatedElement {
 }
 
 impl<'a> EventReader<'a> {
-    /// Visits the drafts that may match the query, in the order in which they were saved, then the published events that may.
+    /// Calls `visit` for each event that may match `query`, until it breaks; the caller must confirm each match.
+    /// The organisation's unpublished drafts come first, in the order in which they were saved, and then the
+    /// published events. `listing` says whether to include drafts, and whether to list only the organisation's own
+    /// events.
     pub(crate) fn for_each_listed_event(
         &self,
         listing: ListingScope,
         query: &Query,
         visit: ListingVisitor<'_, 'a>,
     ) -> Result<()> {
+        // `None` means that `visit` has already asked to stop.
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
 
         // The organisation's own events can only have been published by this hub.
@@ -132,6 +136,7 @@ impl<'a> EventReader<'a> {
                 continue;
             }
 
+            // The content is not loaded here. `visit` opens the event if it needs to.
             let reader = owner_reader.as_ref().unwrap_or(self);
             if visit(&ListedEvent { reader, handle, draft: None, content: Cell::new(None) })?.is_break() {
                 break;
@@ -222,13 +227,16 @@ impl<'a> EventReader<'a> {
         Ok(())
     }
 
-    /// Finds an element by its own UUID or numeric id, which is how clients name it.
+    /// Finds an element, such as an attribute, together with the event that contains it. Clients name an element
+    /// only by its own UUID or numeric id, as in `/attributes/view/42`, so the events within `listing` must be
+    /// searched. Returns the first match that the caller may see.
     pub(crate) fn locate_element(
         &self,
         listing: ListingScope,
         kind: ElementKind,
         name: EventName,
     ) -> Result<Option<LocatedElement>> {
+        // Translate a numeric id to its UUID, if that is known.
         let name = self.events.ids.resolve(name)?;
         if kind == ElementKind::Event {
             return self.locate_event(listing, name);
@@ -241,12 +249,15 @@ impl<'a> EventReader<'a> {
             _ => IndexSelection::with_element(name),
         };
         let query = self.build_query(&selection)?;
+
+        // If the search index can narrow things down, also open only the matching elements of each event.
         let reader =
             if selection.is_everything() { self.clone() } else { self.with_element_filter(query.terms.concat()) };
 
         let mut found = None;
         reader.for_each_listed_event(listing, &query, &mut |listed| {
-            // Opening is costly, so check the event's index entry first, unless the search index has selected it.
+            // Opening is costly. Unless the search index has picked this event, first ask its summary whether it
+            // may have the element.
             let is_selected = listed.published_handle().is_some() && !selection.is_everything();
             if is_selected || listed.may_contain(kind, name)? {
                 found = listed.open()?.and_then(|event| LocatedElement::find_in_event(&event, kind, name));

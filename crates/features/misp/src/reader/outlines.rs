@@ -49,27 +49,28 @@ impl EventReader<'_> {
         }
     }
 
-    /// Records that the account's MISP server has fetched `copy`, one view of one version of `event`.
-    ///
-    /// The copy's outline (a list of its elements) is stored, so that the server can be told what to delete even after
-    /// the content is destroyed. Outlines that are no longer needed are dropped.
+    /// Records that the account's MISP server has fetched `copy` of `event`: a version number, paired with a digest
+    /// of what the server saw of it. Stores the copy's outline (a list of its elements), so that the server can be
+    /// told what to delete even after the content is destroyed. Outlines that are no longer needed are dropped.
     fn record_served_copy(
         &self,
         event: &ObjectUuid,
         copy: ServedCopyId,
         outline: impl FnOnce() -> EventOutline,
     ) -> Result<(), StoreError> {
+        // Each account has a row that lists the copies it may hold. A repeated fetch changes nothing.
         let outlines = &self.events.outlines;
         let row = self.account_copies_key(event);
         if outlines.load_copy_ids(&row)?.contains(&copy) {
             return Ok(());
         }
 
-        // Accounts with the same view share one outline. Build it before taking the lock.
+        // Accounts that see the same content share one outline. Build it, if needed, before taking the lock.
         let is_stored = outlines.stored.get(&outline_key(event, &copy))?.is_some();
         let new_outline = if is_stored { None } else { Some(outline()) };
 
-        // Keep the outlines of the latest few versions, and of withdrawn ones.
+        // A download can fail, so the server may still hold an older copy. Keep the outlines of this version, of
+        // the latest few before it, and of withdrawn ones.
         let withdrawn = self.withdrawn_versions(event)?;
         let held_versions = BTreeSet::from_iter(outlines.load_copy_ids(&row)?.into_iter().map(|(version, _)| version));
         let newest_outdated = held_versions.into_iter().nth_back(EARLIER_OUTLINES_MAX);
@@ -82,6 +83,7 @@ impl EventReader<'_> {
             outlines.stored.set(&outline_key(event, &copy), outline.as_bytes())?;
         }
 
+        // Read the row again under the lock, add this copy, and drop those that are not needed.
         let (needed, unused) = outlines.load_copy_ids(&row)?.into_iter().chain([copy]).partition(is_needed);
         self.replace_copies(event, needed, unused)
     }

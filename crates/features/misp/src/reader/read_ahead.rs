@@ -58,9 +58,10 @@ struct RunningBatch<'scope> {
 }
 
 impl EventReader<'_> {
-    /// Visits each event in order, while worker threads load the [content](Self::load_content) of the following ones.
-    /// `visit` gets `None` for content that was not loaded ahead. `expected` is how many events the caller probably
-    /// needs.
+    /// Calls `visit` for each event in order, until it breaks. To speed up long results, worker threads meanwhile
+    /// load the [content](Self::load_content) of the following events. `visit` gets `None` for content that was not
+    /// loaded ahead, such as a large event's. `expected` is how many events the caller probably needs, and limits
+    /// how far we read ahead.
     pub(super) fn visit_with_read_ahead(
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
@@ -81,7 +82,11 @@ impl EventReader<'_> {
         scope(|scope| {
             let mut running = VecDeque::new();
             loop {
+                // Wait for the oldest batch, which keeps the order. If none is running, as in the first round, it
+                // is empty.
                 let batch = self.join_batch(running.pop_front())?;
+
+                // Start more work before visiting, so that the two overlap.
                 self.start_workers(scope, &mut batches, &batch, &mut running)?;
 
                 let is_exhausted = batch.handles.is_empty() && running.is_empty();

@@ -65,9 +65,10 @@ impl LastFetch {
         Self::from_first_fetch(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
-    /// Chooses the timestamps with which to serve an event, now in `state`, to a MISP server whose last fetch was
-    /// `previous`. MISP takes an event only if its timestamp has grown. `restricts_after` reports whether any
-    /// version after the given one retracts something.
+    /// Chooses the timestamps with which to serve an event to a MISP server, which takes it only if it looks newer
+    /// than its own copy. `previous` is that server's last fetch. `state` is what it would get now: the version,
+    /// and a digest of the visible content (`view`, which is `None` for an emptied event). `restricts_after`
+    /// reports whether any version after the given one takes content back.
     pub(super) fn compute_next(
         previous: Option<Self>,
         state: ServedState,
@@ -78,7 +79,8 @@ impl LastFetch {
         let old_state = previous.state;
         let min_timestamp = previous.timestamp.saturating_add(1);
 
-        // Unchanged content keeps its timestamp, unless there are new sightings to fetch.
+        // Unchanged content keeps its timestamp, unless there are new sightings to fetch. Old records have no
+        // digest (`UNKNOWN_VIEW`), and count as unchanged while the event is visible.
         let is_same_view =
             old_state.view == state.view || (old_state.view == Some(UNKNOWN_VIEW) && state.view.is_some());
         if old_state.version == state.version && is_same_view {
@@ -86,8 +88,9 @@ impl LastFetch {
             return Self { state, timestamp, ..previous };
         }
 
-        // An ordinary update keeps the author's timestamp. A retraction must win even if the server has edited its
-        // copy since, so it gets at least the current time.
+        // An ordinary update keeps the author's timestamp, which is its version. But if the event is emptied, would
+        // not look newer, or takes content back, it must win even over edits made on the server: it gets at least
+        // the current time.
         let version = in_seconds(state.version);
         let fetched_version = in_seconds(old_state.version);
         let must_override =

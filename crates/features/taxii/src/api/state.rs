@@ -45,7 +45,9 @@ impl TaxiiServerState {
         found.ok_or_else(|| not_found_error("collection"))
     }
 
-    /// Reads a page and renders it with `render` on a blocking thread. Prefetches the next pages' documents in the background.
+    /// Reads one page of the STIX objects in a TAXII `collection` that match `filter` and that `caller` may see.
+    /// Returns what `render` makes of the page. Both steps run on a blocking thread. Clients usually go on to the
+    /// next pages, so their documents are loaded into the cache in the background.
     pub(super) async fn read_and_render_page<T: Send + 'static>(
         &self,
         caller: Caller,
@@ -59,8 +61,8 @@ impl TaxiiServerState {
         read_as_caller(&self.repository.access, caller, OUTPUT, move |reader| {
             let page = StixReadSession::new(&library, reader)?.build_page(&collection, &filter)?;
 
-            // Start loading the documents that the client will probably ask for next, with the same account's
-            // rights.
+            // Each slot identifies a stored document that comes next. Load it with the same account's rights,
+            // without waiting for it.
             for &slot in &page.to_prefetch {
                 let library = library.clone();
                 let access = library.access.clone();

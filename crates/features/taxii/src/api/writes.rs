@@ -34,10 +34,12 @@ pub(super) async fn add(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpError> {
+    // Refuse what we can before reading the body, which may be large.
     check_writable(&server, &request)?;
     check_content_type(&headers)?;
 
-    // An organisation sends one envelope at a time, so that its slow clients cannot take all memory permits.
+    // The body is an envelope, TAXII's list of STIX objects. Only a few may be in memory at once. Each organisation
+    // sends one at a time, so that its slow clients cannot take all memory permits.
     let transfer_permit = server.transfers.get_or_create(request.caller.organisation.uuid).acquire_owned().await;
     let memory_permit = server.uploads.clone().acquire_owned().await;
     let body = read_body(body, ENVELOPE_BYTES_MAX).await?;
@@ -52,7 +54,10 @@ pub(super) async fn add(
             return Err(HttpError::bad_request("invalid envelope: it has no `objects`"));
         }
 
+        // `None`: objects without a sharing label get no default from this route.
         let receipt = server.writer.publish_or_submit_envelope(&caller, &envelope, None)?;
+
+        // Store the outcome as a status resource, which the client can poll while objects are pending.
         Ok(json_response(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
     })
     .await

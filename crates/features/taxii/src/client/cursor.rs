@@ -83,8 +83,10 @@ impl PollCursor {
         self.next.is_none() || self.next_is_position
     }
 
-    /// Adds a page from a TAXII server to the batch, and sets where the next request starts. Returns whether there
-    /// are more pages. Fails if the server's paging makes no progress.
+    /// Adds a page from a TAXII server to the batch that awaits storing, and sets where the next request starts.
+    /// Servers page either by an opaque token (`next`) or by time (`first` and `last` say when the page's objects
+    /// were added). Returns whether there are more pages. Fails if the paging makes no progress, which would loop
+    /// for ever.
     pub(super) fn add_page_and_advance(&mut self, page: RemotePage) -> Result<bool, &'static str> {
         let RemotePage { body, objects, more, next, first, last } = page;
 
@@ -102,14 +104,16 @@ impl PollCursor {
         self.latest = self.latest.max(last);
 
         if !more {
-            // The next poll starts after the latest time seen.
+            // That was the last page. The next poll starts after the latest time seen.
             self.after = self.after.max(self.latest);
             self.next = None;
         } else if next.is_some() {
-            // The server pages by token. One that never changes names a session, not a position.
+            // The server pages by token. One that never changes names a session, not a position from which we could
+            // resume.
             self.next_is_position = self.next.is_some() && self.next != next;
             self.next = next;
         } else if last > self.after {
+            // There is no token, so continue from the time at which this page ended.
             self.advance_by_time(first, last, objects);
         } else {
             return Err("the server has more objects, but sends neither `next` nor a later time");

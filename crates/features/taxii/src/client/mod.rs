@@ -230,7 +230,9 @@ impl Poller {
         Err(error)
     }
 
-    /// After a failed poll, decides what becomes of the pages received so far, and where the next poll continues.
+    /// After a poll of a TAXII server has failed halfway, decides what becomes of the pages received so far, and
+    /// where the next poll continues. `cursor` holds those unpublished pages and the paging position. It is kept
+    /// for the next poll if that is safe; otherwise that poll starts again from the last stored time.
     async fn prepare_resumption(
         &self,
         state: &mut PollState,
@@ -238,17 +240,20 @@ impl Poller {
         cause: PollErrorKind,
         pages_received: usize,
     ) -> Result<(), PollError> {
+        // Note when the failures began. Being throttled is no outage, however long it lasts.
         let now = self.hub.now().0;
         let failing_since = *state.failing_since.get_or_insert(now);
         let is_overdue = cause != PollErrorKind::Throttled && now >= failing_since.saturating_add(INCOMPLETE_WAIT_S);
 
-        // A STIX report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
+        // A report on a missing page may put the received objects under a stricter sharing label (TLP). So publish
+        // them without it only after a long wait.
         if is_overdue && pages_received > 0 {
             self.store_batch(state, &mut cursor).await?;
         }
 
         // Keep the cursor, with its unpublished pages, only if it is safe to repeat the failed request.
         let can_resume = match cause {
+            // The server has not processed the request at all.
             PollErrorKind::Throttled => true,
             // After a long outage, a token may point to another place in a collection that has changed.
             PollErrorKind::Unavailable | PollErrorKind::Rejected => {
@@ -264,7 +269,9 @@ impl Poller {
         Ok(())
     }
 
-    /// Fetches pages until the server has no more. Stores each full batch, and leaves the last one to the caller.
+    /// Downloads the new pages of another TAXII server's collection, until it has no more. Pages collect in
+    /// `cursor` as a batch. Each full batch is published and the position saved; the last one is left to the
+    /// caller. `pages_received` is counted in place, so that the caller knows it even after an error.
     async fn fetch_pages_and_store_batches(
         &self,
         state: &mut PollState,
@@ -275,6 +282,8 @@ impl Poller {
         while *pages_received < PAGES_MAX {
             let page = remote.fetch_page(cursor.after, cursor.next.as_deref()).await?;
             *pages_received += 1;
+
+            // Store a full batch before advancing, so that the saved position is never ahead of the stored pages.
             if !cursor.batch.has_room_for(&page) {
                 self.store_batch(state, cursor).await?;
             }
@@ -284,10 +293,13 @@ impl Poller {
             if !has_more {
                 return Ok(());
             }
+
+            // Note when we reached this position, and warn if paging by time may have jumped over objects.
             cursor.received = self.hub.now().0;
             self.warn_if_objects_skipped(state, cursor);
         }
 
+        // The limit guards against a server that never stops paging.
         Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 

@@ -171,7 +171,8 @@ fn load_authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, Stri
     Ok(Some(value))
 }
 
-/// Turns a server's error response into a poll error, with a hint for the operator.
+/// Turns an HTTP error from a TAXII server that we poll into our own error. It has a message that quotes the
+/// server, a hint at which setting the operator should check, and any pause that the server asks for.
 fn response_error(response: &OutboundResponse) -> PollError {
     let text = quote_error_message(&response.body);
     let hint = match response.status {
@@ -189,8 +190,11 @@ fn response_error(response: &OutboundResponse) -> PollError {
     // The kind of error decides whether the next poll can resume at this page.
     let pause = parse_retry_after(&response.headers);
     let cause = match response.status.as_u16() {
+        // "Too Many Requests", or "Service Unavailable" with a `Retry-After`: we only have to wait.
         429 => PollErrorKind::Throttled,
         503 if pause.is_some() => PollErrorKind::Throttled,
+
+        // Access is denied, the request timed out, or the server or its proxy is down.
         401 | 403 | 408 | 502..=504 => PollErrorKind::Unavailable,
         _ => PollErrorKind::Rejected,
     };

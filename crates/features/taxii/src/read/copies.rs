@@ -152,10 +152,11 @@ impl<'a> StixReadSession<'a> {
         Ok(holders)
     }
 
-    /// Whether to serve the STIX object at `position` of `document`, which is the content of `holder`.
-    ///
-    /// The same object may also be in `others`. This copy is served if the client has asked for its version, and no other
-    /// copy is newer or less restricted. Only the owner's copies count, so nobody can hide an object by publishing its id.
+    /// Decides whether to serve the STIX object at `position` of `document`, the content of the stored bundle
+    /// `holder`. The same id may also be in `others`, as when two reports describe one malware, and the client
+    /// should get each version only once. This copy is served if the client has asked for its version, and no other
+    /// copy is newer or less restricted. Only the owner's copies count, so nobody can hide an object by publishing
+    /// its id.
     pub(super) fn should_serve_copy(
         &mut self,
         holder: &VisibleDocument,
@@ -166,8 +167,12 @@ impl<'a> StixReadSession<'a> {
         collection: &Collection,
     ) -> Result<bool, StoreError> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
+
+        // A version is a timestamp. An object without one takes the time at which it was added.
         let added = holder.slot.date_added(position);
         let version = object.time.unwrap_or_else(|| added.to_timestamp());
+
+        // `None` means that somebody else owns the id, and has published no identical copy.
         let Some(rivals) = self.find_competing_documents(holder, object, others)? else { return Ok(false) };
 
         // Compare the object with its own document, and then with the other documents that have its id.
@@ -175,6 +180,7 @@ impl<'a> StixReadSession<'a> {
         for other in select_documents_to_compare(holder, &rivals, versions) {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open_document(other)? };
             if let Some(opened) = &opened {
+                // Another copy of this very version is served instead.
                 if comparison.is_superseded_in(other, opened) {
                     return Ok(false);
                 }

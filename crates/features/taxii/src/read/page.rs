@@ -211,19 +211,21 @@ impl StixReadSession<'_> {
         }
     }
 
-    /// Adds a document's matching objects to the page, until the page is full.
+    /// Adds the matching STIX objects of one stored document (`holder`) to a page of TAXII results. When the page
+    /// is full or time has run out, `builder.page.next` is set to where the next page starts.
     fn add_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let PageBuilder { collection, filter, began, .. } = *builder;
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
-        // Skip the objects that earlier pages have covered, and those that the request excludes.
+        // The document's slot gives each of its objects the `date_added` by which clients page. Skip the objects
+        // that earlier pages have covered, and those that the request excludes.
         let slot = holder.slot;
         let start = holder.slot.position_after(filter.after);
         let objects = document.objects.iter().enumerate().skip(start);
         let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
 
-        // Add the rest in batches, so that their other copies can be looked up together. A full page has `next`
-        // set.
+        // An object may also be in other documents, and is served only once. Work in batches, so that those copies
+        // can be looked up together.
         let mut has_red_object = false;
         while builder.page.next.is_none() {
             // One more than fits, to learn whether there is a next page.
@@ -235,7 +237,7 @@ impl StixReadSession<'_> {
             has_red_object |= self.add_objects(holder, &document, &batch, builder)?;
         }
 
-        // Reading TLP:RED goes into the access log.
+        // Every read of the most sensitive data (TLP:RED) must be logged.
         if has_red_object {
             self.reader.record_access(AccessAction::Read, &slot.document)?;
         }
@@ -247,9 +249,10 @@ impl StixReadSession<'_> {
         Ok(())
     }
 
-    /// Adds the STIX objects of `batch` that no other copy supersedes, until the page is full.
-    ///
-    /// Returns whether any added object is TLP:RED.
+    /// Adds STIX objects to a page of TAXII results, until it is full. `batch` has the candidates with their
+    /// positions in `document`, the content of `holder`. One is skipped if another document's copy is served
+    /// instead. Returns whether any added object is TLP:RED, the most sensitive level, whose reading the caller
+    /// must log.
     fn add_objects(
         &mut self,
         holder: &VisibleDocument,
@@ -260,11 +263,12 @@ impl StixReadSession<'_> {
         let PageBuilder { collection, filter, by_id, page, .. } = builder;
         let slot = holder.slot;
 
-        // If the filter names ids, the other documents that have them are in `by_id` already.
+        // Find the documents that may have other copies. If the request names ids, they are in `by_id` already.
         let batch_documents = if by_id.is_empty() { self.find_documents_to_compare(batch, slot)? } else { Vec::new() };
 
         let mut has_red_object = false;
         for (index, &(position, object)) in batch.iter().enumerate() {
+            // A full page has its `next` position set.
             if page.next.is_some() {
                 break;
             }
@@ -274,6 +278,8 @@ impl StixReadSession<'_> {
             if !self.should_serve_copy(holder, document, position, others, &filter.versions, collection)? {
                 continue;
             }
+
+            // This fails if the page has the same object already, or turns out to be full.
             let has_fitted = page.try_add_object(document, position, slot.date_added(position), filter.limit);
             if !has_fitted {
                 continue;
@@ -281,7 +287,8 @@ impl StixReadSession<'_> {
 
             has_red_object |= object.marking.tlp == Tlp::Red;
 
-            // The hub has generated this object, so remember its document for later requests by id.
+            // The hub has generated this object, for example from a MISP event. Remember its document, so that a
+            // later request for its id can find it.
             if object.is_derived || !slot.is_stix {
                 self.remember_generated_ids(object, document, slot.document);
             }

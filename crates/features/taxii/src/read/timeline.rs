@@ -112,32 +112,36 @@ impl Timeline {
         }
     }
 
-    /// Applies one page of the hub's change feed to the timeline, which orders documents for polling TAXII clients
-    /// by giving each a slot (a range of `date_added` times). Returns `true` if there may be more to do.
+    /// Brings the timeline up to date with the next page of the hub's changes. TAXII clients poll for "everything
+    /// added after this time", so the timeline gives each stored document a slot: a range of `date_added` times for
+    /// its objects. Returns `true` if there may be more to do.
     pub(crate) fn process_next_changes(&self) -> Result<bool, StoreError> {
+        // Only one update runs at a time. It continues from the stored position.
         let _writing = self.writing.lock();
         let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
         let page = self.access.resume_feed(&position.cursor, CHANGES_PAGE)?.next_page()?;
         let cursor = self.access.encode_cursor(page.next)?;
         let changed = page.objects();
 
-        // A document whose embargo has ended counts as changed too.
+        // When an embargo (a "not before" time) ends, more of a document becomes visible, so it counts as changed
+        // too.
         let mut writes = TimelineWrites::new();
         let released = self.take_ended_embargoes(&mut writes)?;
         if cursor == position.cursor && writes.is_empty() {
             return Ok(false);
         }
 
-        // Load the rows of all changed documents in advance.
+        // Only for speed: load the rows of all changed documents in advance.
         let slots = self.rows.prefetch(changed.iter().map(document_key));
         let mut seen = BTreeSet::new();
         let _prefetch = slots.and(self.access.prefetch(&changed));
 
+        // Handle each document once, even if it is listed several times.
         for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
             self.assign_or_remove_slot(document, released.contains(document), &mut position.end, &mut writes)?;
         }
 
-        // The new position is stored together with the slots.
+        // Commit the position together with the slots, so that a crash can neither skip nor repeat a change.
         position.cursor = cursor;
         writes.push((POSITION.to_owned(), Some(codec::encode(&position))));
         self.rows.commit_changes(writes)?;
@@ -158,8 +162,10 @@ impl Timeline {
         Ok(documents)
     }
 
-    /// Updates a document's slot, its place on the timeline that TAXII clients poll. A document that is new, or
-    /// whose embargo has ended (`is_released`), moves to the `end`; a withdrawn one is removed.
+    /// Updates a document's slot: its range of `date_added` times on the timeline that TAXII clients poll. They ask
+    /// only for what is later than their last poll, so a document that has new content, or whose embargo has ended
+    /// (`is_released`), moves to the `end`. A withdrawn one is removed. The changes are added to `writes`, for the
+    /// caller to commit.
     fn assign_or_remove_slot(
         &self,
         document: &ObjectUuid,
@@ -169,15 +175,18 @@ impl Timeline {
     ) -> Result<(), StoreError> {
         let old_slot = self.load_slot(document)?;
         let live = self.access.live_version(document)?;
+
+        // A document without new content stays where it is, so that clients do not fetch it again.
         if !is_released && self.try_keep_slot(document, old_slot, live.as_ref(), writes)? {
             return Ok(());
         }
 
-        // A write without a value deletes the row.
+        // A slot is stored twice, by date and by document. Free the old date; a write of `None` deletes the row.
         if let Some(slot) = old_slot {
             writes.push((date_key(&slot), None));
         }
         let Some(live) = live else {
+            // No version is left to serve.
             writes.push((document_key(document), None));
             return Ok(());
         };
@@ -187,7 +196,7 @@ impl Timeline {
         *end = new_slot.last;
         write_slot(document, &new_slot, writes);
 
-        // Schedule another slot for when the embargo ends.
+        // Schedule another move for when the embargo ends. Fixed-width hex makes these keys sort by time.
         if let Some(ends) = live.embargo_ends {
             writes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
         }

@@ -48,14 +48,17 @@ enum PostedStatus {
 }
 
 impl TaxiiWriter {
-    /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
-    /// without a TLP. On error, nothing is stored.
+    /// Takes in an envelope, TAXII's list of STIX objects. Publishes the new ones, or submits them for an
+    /// operator's review if the account may not publish. `label` is the sharing label (TLP) for objects that have
+    /// none. A bad object does not fail the call: the result lists each as added, already known or failed. On
+    /// error, nothing is stored.
     pub(crate) fn publish_or_submit_envelope(
         &self,
         account: &Account,
         envelope: &Envelope<'_>,
         label: Option<Tlp>,
     ) -> Result<AddObjectsResult> {
+        // Read with the account's rights. The reader counts as cancelled once `request` is dropped.
         let request = Arc::new(());
         let reader = self.library.access.reader(account.principal(), OUTPUT, Arc::downgrade(&request));
         let requested = UnixMicros::now().to_string();
@@ -65,10 +68,14 @@ impl TaxiiWriter {
         let mut validation = EnvelopeValidation { objects, failures, label };
         self.flag_new_ids(&mut validation.objects)?;
         self.refuse_withdrawn(&reader, &mut validation)?;
+
+        // An object that would replace somebody else's hidden one is not refused, but sends the envelope to review.
         let needs_review = self.refuse_other_owners_objects(account, &reader, &mut validation)?;
 
-        // Only the format's parser finds some errors. If it does, drop the objects at fault and try once more.
+        // For a review, treat the account as one that may not publish.
         let account = &Account { publishes: account.publishes && !needs_review, ..account.clone() };
+
+        // Some errors show only when the objects are stored. In that case, drop those at fault and try once more.
         let mut attempt = self.store_validated_objects(account, &reader, &validation);
         if is_invalid_input_error(&attempt) {
             self.refuse_invalid(&mut validation);
@@ -122,14 +129,16 @@ impl TaxiiWriter {
         self.refuse_with_dependents(admission, |object| causes.get(object.json).map(String::as_str))
     }
 
-    /// Stores the validated objects as one document, unless the account can already read all of them.
+    /// Stores the STIX objects that a client has posted, and that passed validation, as one new document. Clients
+    /// often resend objects, so nothing is stored if the account can already read all of them. Returns which were
+    /// added and which were known, with any warning for the client.
     fn store_validated_objects(
         &self,
         account: &Account,
         reader: &Reader<'_>,
         admission: &EnvelopeValidation<'_>,
     ) -> Result<AddObjectsResult> {
-        // Sort out the objects that the hub already has.
+        // Compare with what the hub has. `changed` holds the ids among `added` that have an earlier version.
         let objects = admission.objects.as_slice();
         let label = admission.label;
         let statuses = self.compare_with_stored(reader, objects, label.is_some())?;
@@ -138,12 +147,15 @@ impl TaxiiWriter {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
 
-        // The document repeats the known objects on which the markings of the new ones depend.
+        // Build the document. It repeats those known objects from which the new ones inherit sharing restrictions.
         let is_new: Vec<bool> = statuses.iter().map(|status| *status != PostedStatus::Known).collect();
+
+        // Applying a default label takes the full preparation. Otherwise the document only needs a version number.
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
         let draft = self.build_draft(&account.organisation.uuid, &select_new_with_context(objects, &is_new), intake)?;
 
-        // Publish the document, or queue it for an operator if the account may not publish.
+        // Publish the document after the hub's usual delay (hold), or queue it for an operator if the account may
+        // not publish.
         let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
         let release = if account.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview };
         let unreleased_reason = self.publish_or_submit(account, owner, &draft, release)?;

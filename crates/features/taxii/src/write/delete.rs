@@ -89,8 +89,10 @@ impl TaxiiWriter {
         )
     }
 
-    /// Withdraws the organisation's earlier versions of objects that a new document marks with a stricter TLP, revokes or corrects.
-    /// The hub does this itself for published documents, so this only matters while either document is pending.
+    /// Takes back the organisation's earlier versions of STIX objects that the `new` document restricts, revokes or
+    /// corrects. If an indicator is reposted as confidential, say, its public version must go. The hub does this
+    /// itself between published documents, so this only matters while either is pending: awaiting review or a
+    /// publishing delay. `added` has the ids that `new` adds, and `changed` those of them with a stored version.
     pub(super) fn withdraw_superseded(
         &self,
         account: &Account,
@@ -99,6 +101,7 @@ impl TaxiiWriter {
         changed: &BTreeSet<&str>,
         added: &BTreeSet<&str>,
     ) -> Result<()> {
+        // If the new document is published already, the hub has dealt with the published earlier versions.
         let no_ids = BTreeSet::new();
         let is_pending = self.publisher.known_versions(&new.uuid)?.is_empty();
         let changed = if is_pending { changed } else { &no_ids };
@@ -110,11 +113,15 @@ impl TaxiiWriter {
             return Ok(());
         }
 
-        // Compare the new document's markings with those in the organisation's other documents that have these ids.
+        // Work out the new document's sharing restrictions (markings), and find the organisation's other documents
+        // with these ids.
         let marked = self.preview_markings(new, &[])?;
         let _deleting = self.deleting.lock();
         let mut earlier = self.find_own_documents(account, reader, changed, added)?;
         earlier.retain(|document| document.uuid != new.uuid);
+
+        // An earlier copy is unaffected if the new one is stricter only by inheritance, as from a report that
+        // contains it.
         let successors =
             Successors { document: &marked, ids: added, unaffected: self.find_unaffected_copies(new, &earlier)? };
         self.remove_superseded(account, &earlier, &successors)
@@ -191,7 +198,9 @@ impl TaxiiWriter {
         Ok(documents)
     }
 
-    /// Searches this hub's STIX documents for `ids`, and keeps those that the account's organisation has added.
+    /// Finds the published STIX documents from which the account may delete objects with these `ids`: those that
+    /// its own organisation has added at this hub. Each comes with the content that the account may see. They are
+    /// only candidates, so the caller must still look for the ids in them.
     fn find_published_documents(
         &self,
         account: &Account,
@@ -199,6 +208,8 @@ impl TaxiiWriter {
         ids: &BTreeSet<&str>,
     ) -> Result<Vec<OwnedStixDocument>> {
         let mut documents = Vec::new();
+
+        // The search index knows an id such as `indicator--UUID` by its UUID.
         let terms = vec![ids.iter().copied().filter_map(parse_stix_uuid).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me()];
@@ -207,9 +218,12 @@ impl TaxiiWriter {
             let handle = handle?;
             let formats = &self.library.formats;
             let uuid = handle.object.uuid;
+
+            // Skip other organisations' documents.
             let Some(owner) = self.find_own_record(account, &uuid)? else { continue };
 
-            // The account that added a document sees all of it, whatever its markings.
+            // The account that added a document sees all of it. Its colleagues see only what the sharing rules
+            // allow.
             let author = reader.unredacted_if_author(owner.account == account.id);
             if let Some(shown) =
                 author.derive_cached(&handle, |authorised| StixDocumentView::from_view(formats, authorised.view()))?
@@ -221,7 +235,9 @@ impl TaxiiWriter {
         Ok(documents)
     }
 
-    /// Removes the selected objects, after checking that this is possible for all documents. Returns `false` if none is selected.
+    /// Deletes the selected STIX objects from `documents`. Each affected document is withdrawn whole, and its other
+    /// objects (the remainder) are stored as a new one. First checks that this is possible for all documents.
+    /// `class` and `reason` say why they are withdrawn. Returns `false` if no object is selected.
     fn remove_objects(
         &self,
         account: &Account,
@@ -230,7 +246,8 @@ impl TaxiiWriter {
         class: Class,
         reason: &str,
     ) -> Result<bool> {
-        // Find the versions to remove from each document. Derived objects exist only in the served form.
+        // Find the ids and versions to remove from each document. Derived objects are generated when serving, so
+        // there is nothing stored to remove.
         let mut affected = Vec::new();
         for document in documents {
             let selected =
@@ -248,6 +265,7 @@ impl TaxiiWriter {
             planned.push((document, self.build_remainder(document, &versions, &withdrawn)?));
         }
 
+        // Only now replace the documents.
         for (document, remainder) in &planned {
             self.replace_document_with_remainder(account, document, remainder.as_ref(), class, reason)?;
         }
@@ -289,8 +307,9 @@ impl TaxiiWriter {
         })
     }
 
-    /// Builds a new STIX bundle from `document` without the `removed` objects (id and version). Returns `None` if
-    /// nothing is left. `withdrawn` lists all documents that the same deletion affects.
+    /// Builds the STIX bundle that replaces `document` when some of its objects are deleted: everything except the
+    /// `removed` ids and versions. Returns `None` if nothing is left, and fails if the deletion would let a
+    /// remaining object be shared more widely. `withdrawn` lists all documents that the same deletion affects.
     fn build_remainder(
         &self,
         document: &OwnedStixDocument,
@@ -309,10 +328,14 @@ impl TaxiiWriter {
             return Ok(None);
         }
 
+        // Validate the rest as a new bundle, without adding a default sharing label.
         let draft = self.build_draft(&document.owner.organisation, &remaining, IntakeSteps::Full(None))?;
 
-        // Check that no marking gets weaker: relationships inherit from their endpoints, and markings need their definitions.
+        // Compare the sharing restrictions (markings) before and after. A relationship, for example, inherits them
+        // from the objects that it links, and a marking needs the object that defines it.
         let before = StixDocumentView::from_view(&self.library.formats, &view).ok_or_else(unreadable)?;
+
+        // This records the organisation as the new bundle's owner, but publishes nothing.
         self.claim_ownership(document.owner.organisation, &draft)?;
         let after = self.preview_markings(&draft, withdrawn)?;
         check_markings_kept(document, &before, &after)?;

@@ -119,7 +119,9 @@ fn deserialize_next<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result
     serde_json::from_str(text).map_err(|_| serde::de::Error::custom("`next` must be a string or a number"))
 }
 
-/// Reads at most `OBJECTS_MAX` items, since a list of digits would need eight times its size in memory. `null` is an empty list.
+/// Deserialises the `objects` list of a TAXII request, leaving each object as unparsed JSON so that it can be
+/// rejected on its own. `null` is an empty list. Fails as soon as there are more than `OBJECTS_MAX` items: a
+/// hostile list such as `[1,1,1]` would otherwise need eight times its size in memory.
 fn deserialize_objects<'de: 'e, 'e, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<&'e RawValue>, D::Error> {
@@ -148,6 +150,7 @@ fn deserialize_objects<'de: 'e, 'e, D: serde::Deserializer<'de>>(
         }
     }
 
+    // Let the input choose the method: `visit_unit` for `null`, and `visit_seq` for a list.
     deserializer.deserialize_any(ObjectListVisitor)
 }
 

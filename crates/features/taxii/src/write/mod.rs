@@ -183,7 +183,9 @@ impl TaxiiWriter {
         self.publisher.claim_object(&claim)
     }
 
-    /// Publishes a draft, or submits it for review if it needs approval. Returns the reason if no other hub receives it.
+    /// Publishes a prepared STIX bundle, or queues it for an operator's review if `release` says so or it turns out
+    /// to need approval. Returns a reason for the client if the bundle is published but no other hub receives it,
+    /// and otherwise `None`.
     fn publish_or_submit(
         &self,
         account: &Account,
@@ -197,16 +199,20 @@ impl TaxiiWriter {
 
         if release != BundleReleaseMode::AfterReview {
             let mut request = build_unattended_release_request(draft.native.clone(), draft.parameters.clone());
+
+            // The hold is a delay in which a publish can be cancelled. Zero skips it, and `None` takes the hub's
+            // default.
             request.hold_s = if release == BundleReleaseMode::AtOnce { Some(0) } else { None };
             match Handle::current().block_on(self.publisher.release_or_hold(request)) {
                 Ok(response) => return Ok(response.objects.into_iter().find_map(disclosable_withholding_reason)),
 
-                // What cannot be published unattended goes to the review queue below.
+                // What cannot be published without a person goes to the review queue below.
                 Err(error) if error.kind == ErrorKind::Invalid => tracing::info!(%error, "a STIX bundle needs review"),
                 Err(error) => return Err(error),
             }
         }
 
+        // Queue the bundle, under a title that tells the operator what it is.
         let version = self.parse_draft(draft)?.version;
         let title = format!("{} STIX objects over TAXII", draft.objects);
         let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };

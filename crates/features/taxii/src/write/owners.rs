@@ -19,10 +19,10 @@ const DEPENDENT: &str = "it takes its marking from an object that was refused; s
 const ROUNDS_MAX: usize = 4;
 
 impl TaxiiWriter {
-    /// Rejects the posted STIX objects whose ids belong to somebody else.
-    ///
-    /// If the account cannot see the other owner's object, a rejection would reveal it, so the posted one stays. Returns
-    /// `true` if it would replace the hidden one, in which case an operator must decide.
+    /// Keeps an account from overwriting other organisations' STIX objects: moves the posted objects whose ids
+    /// belong to somebody else to the failures in `validation`. If the account cannot see the other owner's object,
+    /// a rejection would reveal it, so the posted one stays. Returns `true` if it would replace the hidden one, in
+    /// which case an operator must decide.
     pub(super) fn refuse_other_owners_objects<'e>(
         &self,
         account: &Account,
@@ -40,11 +40,14 @@ impl TaxiiWriter {
         let mut foreign_ids = BTreeSet::new();
         let mut replaces_hidden = false;
         for conflict in replaced {
+            // No real conflict: the object is this organisation's, but a restore from backup lost that record,
+            // which is now repaired.
             if self.restore_ownership(account, &conflict.object, conflict.owner)? {
                 continue;
             }
 
-            // Only operators see a poll's results, so a rejection reveals nothing.
+            // Reject openly if that reveals nothing: the account can see the other object, or it is the hub's own
+            // poller, whose results only operators see.
             if account.is_connector() || session.can_see_copy(&conflict.id, conflict.owner)? {
                 foreign_ids.insert(conflict.id);
             } else {
@@ -52,7 +55,7 @@ impl TaxiiWriter {
             }
         }
 
-        // Reject those objects, together with the ones that depend on them.
+        // Reject those objects, and any that would be shared more widely without them.
         let cause =
             |object: &PostedObject<'e>| foreign_ids.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
         self.refuse_with_dependents(validation, cause)?;

@@ -97,17 +97,23 @@ impl TaxiiStatusStore {
         if changes.is_empty() { Ok(()) } else { self.rows.commit_changes(changes) }
     }
 
-    /// Builds the status of a request from its stored receipt.
+    /// Builds the TAXII status resource with which a client follows its request to add objects. `receipt` is what
+    /// was stored at the time of the request. The new objects may since have been approved or refused, so their
+    /// state is looked up on each call.
     fn build_status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource> {
+        // Objects that the hub already had count as successes from the start.
         let AddObjectsResult { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
 
-        // The added objects count as successes, failures or pending, depending on where their document is now.
+        // The new objects were stored as one document, so they all go into the same list, depending on where it is
+        // now.
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
             let (list, message) = match self.find_document_state(uuid)? {
                 DocumentState::InReview => {
                     (&mut pendings, Some("The object waits for review by an operator of this hub."))
                 }
+
+                // Publishing is delayed, so that it can still be cancelled.
                 DocumentState::OnHold => (&mut pendings, Some("The object is released when its hold window ends.")),
                 DocumentState::Published => (&mut successes, note.as_deref()),
                 DocumentState::Discarded => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
@@ -128,6 +134,8 @@ impl TaxiiStatusStore {
             successes,
             failures,
             pendings,
+
+            // Our extension to TAXII: the UUID under which operators find the document.
             x_cresset_object: document,
         })
     }

@@ -76,7 +76,9 @@ impl ResultDetailOptions {
         json!({ "Object": object })
     }
 
-    /// Renders an attribute as a search result, with the requested context from its event and its object.
+    /// Renders one MISP attribute, such as an IP address, as a JSON search result. The client gets it without the
+    /// `event` and `object` that contain it, so the requested context is copied in from them. `lists` has the known
+    /// false positives, about which the result may warn.
     pub(super) fn render_attribute(
         &self,
         event: &Fields,
@@ -84,15 +86,17 @@ impl ResultDetailOptions {
         attribute: &Fields,
         lists: &WarningLists,
     ) -> Value {
+        // Keep galaxies (such as threat actors) and proposed changes only if the client asked for them.
         let mut attribute = attribute.clone();
         attribute.retain(|key, _| match key.as_str() {
             "Galaxy" => self.with_galaxies,
             "ShadowAttribute" => self.with_proposals,
-            // Correlations on the publisher's server.
+            // These are matches on the publisher's own server, not at this hub.
             "RelatedAttribute" => false,
             _ => true,
         });
 
+        // The attribute inherits its event's galaxies, and names the object that it belongs to.
         if self.with_galaxies {
             append_to_list(&mut attribute, "Galaxy", list_items(event, "Galaxy").cloned());
         }
@@ -100,6 +104,7 @@ impl ResultDetailOptions {
             attribute.insert("Object".into(), pick_fields(object, &["id", "distribution", "sharing_group_id"]).into());
         }
 
+        // Add a summary of the event, then apply the general options, such as leaving out attachments.
         self.add_event_context(&mut attribute, event);
         self.apply_to_element(&mut attribute, lists);
         attribute.into()

@@ -141,8 +141,9 @@ impl SearchOutputOptions {
         }
     }
 
-    /// Builds the headers that MISP sends with search results. `skipped` counts matches that the format cannot
-    /// express.
+    /// Builds the HTTP headers that MISP sends with search results. `count` is the number of results, and `skipped`
+    /// that of matches which the format cannot express. `is_emptied_by_pap` tells the client that there were
+    /// matches, but that their usage restrictions (PAP labels) forbid blocking them.
     pub(super) fn response_headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
             ReturnFormat::Json | ReturnFormat::Stix => ("application/json; charset=UTF-8", "json"),
@@ -156,6 +157,7 @@ impl SearchOutputOptions {
             RestSearchScope::Objects => "object",
         };
 
+        // Offer the result as a download, with a name such as `misp.attribute.list.csv`.
         let mut headers = vec![
             (CONTENT_TYPE, content_type.to_owned()),
             (CONTENT_DISPOSITION, format!("attachment; filename=\"misp.{scope}.list.{extension}\"")),
@@ -168,6 +170,7 @@ impl SearchOutputOptions {
             headers.push((WITHHELD, "PAP".to_owned()));
         }
 
+        // Leave out any value that is not valid in a header.
         headers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
     }
 }
