@@ -100,7 +100,8 @@ pub struct ControlServices {
 }
 
 impl ControlServices {
-    /// Builds the service of each topic.
+    /// Builds the services behind the `cresset` command and the web console, one for each topic, such as logs,
+    /// policy or publishing. They work through shared handles to the parts of the running hub in `services`.
     pub fn new(
         services: &HubServices,
         contributions: &Arc<Contributions>,
@@ -117,6 +118,8 @@ impl ControlServices {
         let sync = || services.sync.clone();
         let benign = || services.publisher.benign().clone();
         let store = || services.store.clone();
+
+        // The record of who ordered what, for services through which operators make changes.
         let orders = || OperatorActionLog::new(services);
 
         // All routes share one limit on concurrent uploads.
@@ -160,6 +163,7 @@ impl ControlServices {
         };
 
         Self {
+            // The status reports on nearly every part of the hub.
             status: StatusService {
                 missed: services.missed.clone(),
                 store: store(),

@@ -22,7 +22,9 @@ use crate::{
 };
 
 impl ControlServices {
-    /// The control routes that belong to no feature. `data` is the feature data that data-subject requests also search.
+    /// Builds the router of the local API that the `cresset` command calls, except for the routes that features add
+    /// themselves. `data` is what those features store, which is also searched when a person asks what the hub
+    /// holds about them.
     pub fn routes(
         &self,
         services: &HubServices,
@@ -31,6 +33,7 @@ impl ControlServices {
         block_lists: Arc<BlockLists>,
         data: Vec<Arc<dyn GatewayData>>,
     ) -> Router {
+        // These three services need the gateway context, so they are built here.
         let listing = BlockListExplainer { search: self.search.clone(), context: context.clone(), block_lists };
         let subjects = SubjectRequests::new(context, data, self.action_log.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));

@@ -90,7 +90,7 @@ impl Bursts {
         weeks: usize,
         scope: &ActivitySelection,
     ) -> Self {
-        // Sum the daily counts by week, for each subject and in total.
+        // Sum the daily counts by week, for each subject (a sector, hub or format) and in total.
         let series_by_name = build_series(counts, countries, last_day);
         let mut total = WeeklySeries::default();
         for count in counts {
@@ -101,6 +101,8 @@ impl Bursts {
         let history_weeks = total.oldest_known_week();
         let judged_weeks = weeks.min((history_weeks + 1).saturating_sub(HISTORY_WEEKS_MIN));
 
+        // Compare each week with those before it. Week 0 is the seven days up to `last_day`; `end_day` is
+        // exclusive.
         let mut found = Vec::new();
         for weeks_ago in 0..judged_weeks {
             let end_day = (last_day + 1).saturating_sub(7 * weeks_ago as u64);

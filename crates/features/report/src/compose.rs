@@ -95,8 +95,9 @@ fn choose_texts(entries: &mut EntryCollector<'_>, assessment: String) -> (DraftT
     (texts, !uses_texts && !draft.texts.is_empty())
 }
 
-/// Builds each section of the report, and adds its entries to `entries`. The order matters: an entry that several
-/// sections have is described by the first.
+/// Builds each section of the situation report, the summary of what was shared in `period`. Each item in a section
+/// is also added to `entries`, the items that an analyst can pin, drop or comment on. The order matters: an entry
+/// that several sections have is described by the first.
 fn collect_sections(
     entries: &mut EntryCollector<'_>,
     alerts: &AlertService,
@@ -104,8 +105,12 @@ fn collect_sections(
 ) -> Result<Sections, ServiceError> {
     let opener = entries.opener;
     let selection = &period.selection;
+
+    // Open alerts come first.
     let warnings = list_warnings(entries, alerts)?;
 
+    // Then patterns across objects: topics and values that several countries report, exploited vulnerabilities, and
+    // unusually busy weeks (bursts).
     let correlation = PeriodCorrelation::compute(opener, selection);
     let campaigns = correlation.list_campaigns(entries)?;
     let overlaps = correlation.list_overlaps(entries)?;
@@ -113,15 +118,17 @@ fn collect_sections(
     let newly_exploited = list_newly_exploited(entries, period.first_day, period.last_day)?;
     let bursts = list_bursts(entries, period)?;
 
+    // Then single reports: those that the analyst has pinned, and the highest-ranked.
     let report_counts = period.current_counts().iter().filter(|count| REPORT_FORMATS.contains(&count.format));
     let report_count = report_counts.map(|count| count.objects as usize).sum();
     let reports = select_pinned_and_top_reports(entries, selection, report_count)?;
 
-    // Who is affected follows from all the entries above.
+    // Who is affected follows from all the entries above. With too many reports, not all were compared for this.
     let is_partial = report_count > COMPARED_MAX;
     let affected =
         summarise_affected_sectors_and_constituents(entries, period.current_counts(), selection, is_partial)?;
 
+    // Last, the objects that their owners took back.
     let withdrawn_objects = selection.arrived_during(period.time_span()).select_withdrawn();
     let (withdrawn_count, withdrawals) = list_withdrawals(opener, &withdrawn_objects, &mut entries.tracker)?;
 
@@ -141,7 +148,9 @@ fn collect_sections(
     })
 }
 
-/// Puts the finished sections, the analyst's texts and the period's figures together into a report.
+/// Puts the finished sections, the analyst's texts and the period's figures together into a situation report.
+/// `entries` holds the items that were collected for the sections, and tracks the sharing restrictions of every
+/// object used. Items that the analyst has dropped are left out.
 fn assemble_report(
     entries: &EntryCollector<'_>,
     period: &ReportPeriod,
@@ -151,6 +160,8 @@ fn assemble_report(
     let EntryCollector { opener, tracker, collected, .. } = entries;
     let hub = &opener.context.hub;
     let first_page = FirstPage::build(collected, &texts);
+
+    // Older reports that only arrived in this period are counted separately.
     let late_arrivals = period.late_arrival_counts().map(|count| count.objects).sum();
     let listed_entries = collected.iter().filter(|entry| entry.view.state != EntryState::Dropped);
 
@@ -170,12 +181,14 @@ fn assemble_report(
         conditions: tracker.conditions(),
         inputs: tracker.inputs.clone(),
 
+        // The first page, with flags that say whether its points are only automatic suggestions.
         key_points: first_page.key_points,
         suggests_key_points: first_page.suggests_key_points,
         actions: first_page.actions,
         suggests_actions: first_page.suggests_actions,
         assessment: texts.assessment,
 
+        // The figures for the charts.
         objects: period.build_object_total_row(),
         older: period.selection.select_late_arrivals().to_linked_count(late_arrivals),
         indicators: period.build_indicator_total_row(),
@@ -336,7 +349,9 @@ fn build_draft_view(
     })
 }
 
-/// Warns the analyst of an outdated draft, and of the texts, comments and pins that this report leaves out.
+/// Tells the analyst which of their edits are missing from this edition of the situation report, and whether the
+/// draft that holds them is outdated. For example, a TLP:AMBER comment is left out of a TLP:GREEN edition.
+/// `lacks_texts` says that their own texts were left out for that reason.
 fn list_draft_warnings(
     entries: &EntryCollector<'_>,
     lacks_texts: bool,
@@ -348,6 +363,7 @@ fn list_draft_warnings(
     if lacks_texts {
         warnings.push(format!("Left out for this audience: your texts, which are {}.", draft.texts.label));
     }
+
     if entries.withheld_comments > 0 {
         let count = text::counted(entries.withheld_comments, "comment");
         warnings.push(format!(
@@ -356,6 +372,7 @@ fn list_draft_warnings(
         ));
     }
 
+    // A pin is an item that the analyst has chosen to feature.
     let absent_pins = count_absent_pins(entries)?;
     if absent_pins > 0 {
         warnings.push(format!("Not in this period or not for this audience: {}.", text::counted(absent_pins, "pin")));

@@ -129,8 +129,9 @@ impl CandidateRanking {
 }
 
 impl<'a> PeriodCorrelation<'a> {
-    /// Finds the exploited vulnerabilities in a period's objects, and the topics and values that several countries
-    /// report.
+    /// Finds what stands out across a period's objects, for the situation report: vulnerabilities that are known to
+    /// be exploited, and the topics (such as a threat actor) and values (such as an address) that several countries
+    /// report. It ranks them from an index of hashes, without opening any object.
     pub(crate) fn compute(opener: &'a ReportObjectReader<'a>, period: &'a ActivitySelection) -> Self {
         let snapshot = opener.snapshot;
         let arrivals = snapshot.range_arrived_in(&period.span);
@@ -138,12 +139,14 @@ impl<'a> PeriodCorrelation<'a> {
         let mut values = CandidateRanking::default();
         let mut exploited = CandidateRanking::default();
 
-        // The index gives, for each term, the objects that mention it.
+        // The index gives, for each term, all its mentions (postings). Keep those in this period's objects.
         for postings in snapshot.postings.group_by_key() {
             let objects = period.find_mentioning_objects(snapshot, postings, &arrivals, opener.now);
             if objects.is_empty() {
                 continue;
             }
+
+            // All postings of a group have the same key, the hash of the term.
             let Some(key) = postings.first().map(|posting| posting.term.key()) else { continue };
 
             match key.kind() {
@@ -174,13 +177,15 @@ impl<'a> PeriodCorrelation<'a> {
         )
     }
 
-    /// Turns a topic into an entry of the report. Returns `None` if it has fewer than two independent sources, is no longer
-    /// visible, or was dropped by the analyst.
+    /// Turns a topic that several countries report, such as a threat actor, into a campaign in the situation
+    /// report, and adds it to `entries`. Returns `None` if it has fewer than two independent sources, is no longer
+    /// visible, or was dropped from the report by the analyst.
     fn try_build_campaign_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
     ) -> Result<Option<Campaign>, ServiceError> {
+        // Count the countries and sources. One source alone does not make a campaign.
         let spread = self.count_occurrences(candidate, &candidate.keys)?;
         if spread.independent_sources < 2 {
             return Ok(None);
@@ -200,6 +205,8 @@ impl<'a> PeriodCorrelation<'a> {
             action: Some(format!("Search your logs for the indicators of {name}.")),
             ..NewEntry::default()
         };
+
+        // Record the entry with its example objects. This yields `None` if the analyst has dropped it.
         let Some(spread) = admit_with_examples(entries, entry, spread, &examples)? else { return Ok(None) };
         Ok(Some(Campaign { entry: candidate.id.clone(), kind, name, spread }))
     }
@@ -232,14 +239,17 @@ impl<'a> PeriodCorrelation<'a> {
         )
     }
 
-    /// Turns the values that some objects have in common into an entry of the report. Returns `None` if they have fewer
-    /// than two independent sources, are all benign or no longer visible, or were dropped by the analyst.
+    /// Turns the values, such as addresses, that a set of objects have in common into an item of the situation
+    /// report, and adds it to `entries`. Returns `None` if they have fewer than two independent sources, are all
+    /// known to be harmless or no longer visible, or were dropped from the report by the analyst.
     fn try_build_overlap_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
         is_benign: &dyn Fn(&Observable) -> bool,
     ) -> Result<Option<ValueOverlap>, ServiceError> {
+        // Count the countries and sources. No search terms are passed, because the link to the objects is set
+        // below.
         let mut spread = self.count_occurrences(candidate, &[])?;
         if spread.independent_sources < 2 {
             return Ok(None);
@@ -250,10 +260,11 @@ impl<'a> PeriodCorrelation<'a> {
         let Some(opened) = self.opener.open(&newest.stats.uuid)? else { return Ok(None) };
         let keys_by_value = find_non_benign_values(&opened, &candidate.keys, is_benign);
 
-        // For the same reason, any one key selects all the objects.
+        // Link the count to a search for the objects. As each has all the values, searching for any one finds them all.
         let Some(key) = keys_by_value.values().next().copied() else { return Ok(None) };
         spread.objects = self.period.with_terms(&[key]).to_linked_count(spread.objects.count);
 
+        // Record the entry with its example objects, unless the analyst has dropped it.
         let values = list_example_values(&keys_by_value);
         let entry = build_overlap_entry(candidate, &spread, values.total);
         let Some(spread) = admit_with_examples(entries, entry, spread, &self.open_examples(candidate)?)? else {

@@ -48,7 +48,9 @@ pub(crate) fn list_warnings(
     Ok(section)
 }
 
-/// Adds an alert to the section of warnings, or only counts it if the section is full.
+/// Adds the alert in `opened` to the warnings section of the situation report, or only counts it if the section is
+/// full. Either way, the report's sharing label is raised to cover the alert. Does nothing if the object is no
+/// alert.
 fn add_warning(
     entries: &mut EntryCollector<'_>,
     section: &mut TruncatedList<ReportedAlert>,
@@ -56,9 +58,11 @@ fn add_warning(
     stored_at: u64,
 ) -> Result<(), ServiceError> {
     let Some(alert) = Alert::from_view(&opened.view) else { return Ok(()) };
+
+    // Find which of the organisations that this hub serves the alert concerns.
     let concerned = entries.opener.find_concerned_by_object(opened)?;
 
-    // Beyond the limit a warning is only counted, unless the analyst has decided something about it.
+    // Beyond the limit a warning is only counted, unless the analyst has pinned, dropped or commented on it.
     if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
         section.total += 1;
         entries.tracker.raise_labels_for_object(ReportPart::Warnings, opened);
@@ -127,7 +131,8 @@ pub(crate) fn select_pinned_and_top_reports(
     let mut listed = list_pinned_objects(entries)?;
     let pinned = listed.len();
 
-    // Other hubs have the same objects, and a shared report is withdrawn with each one that it names.
+    // The edition for other hubs lists only the pins. Those hubs have the same objects anyway, and the report would
+    // be withdrawn as soon as any object that it names is.
     if opener.audience.is_shared {
         return Ok(TruncatedList { entries: listed, total: pinned });
     }
@@ -143,6 +148,7 @@ pub(crate) fn select_pinned_and_top_reports(
         add_object_entry(entries, uuid, ReportPart::Period)?;
     }
 
+    // Take pinned and dropped objects out of the total, then add all listed pins, so that none counts twice.
     Ok(TruncatedList { entries: listed, total: total.saturating_sub(decided.len()) + pinned })
 }
 

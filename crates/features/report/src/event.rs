@@ -12,8 +12,9 @@ use crate::model::{CitedObject, CountRow, Occurrences, Report, ReportedAlert, ex
 use crate::overview::KeyPoint;
 
 impl Report {
-    /// Returns the MISP event with version `now`, or `None` unless the report is for other hubs. Publish it as derived from
-    /// [`Self::inputs`]. The UUID depends on the content, so sending a report twice creates one object.
+    /// Wraps the report in a MISP event (JSON), so that it can be shared like any other object. `now` becomes the
+    /// event's version. Returns `None` unless this is the edition for other hubs. Publish it as derived from
+    /// [`Self::inputs`], so that it is withdrawn if one of them is.
     pub fn to_misp_event(&self, now: u64) -> Option<Vec<u8>> {
         if !self.shared {
             return None;
@@ -21,9 +22,12 @@ impl Report {
 
         let content = self.to_markdown();
         let timestamp = now.to_string();
+
+        // Derive the UUID from the hub, the label and the text, so that sending a report twice creates one object.
         let hub_uuid = Uuid::new_v5(&Uuid::NAMESPACE_DNS, self.hub.as_bytes());
         let event_uuid = Uuid::new_v5(&hub_uuid, format!("{} {content}", self.tlp).as_bytes());
 
+        // The digits are MISP's codes. The text itself goes into the event report, as Markdown.
         let document = json!({ "Event": {
             "uuid": event_uuid.to_string(),
             "info": format!("{} ({})", self.title(), text::country(&self.country)),

@@ -27,10 +27,10 @@ pub(crate) struct FirstPage {
     pub(crate) suggests_actions: bool,
 }
 
-/// Lists the sectors that the report names, and counts the constituents concerned. Call it after all other
-/// sections.
-///
-/// `counts` are those of `period`. `is_partial` says that not all objects were compared with constituents' assets.
+/// Builds the "who is affected" part of the situation report: the sectors that it names, and how many constituents
+/// (the organisations that this hub serves) are concerned. Call it after all other sections, whose `entries` it
+/// sums up. `counts` are those of `period`. `is_partial` says that not all objects were compared with the
+/// constituents' assets, such as their networks.
 pub(crate) fn summarise_affected_sectors_and_constituents(
     entries: &mut EntryCollector<'_>,
     counts: &[DailyCount],
@@ -42,6 +42,7 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
     let constituents =
         Vec::from_iter(accounts.all().filter(|account| account.is_constituent() && account.is_enabled()));
 
+    // Make a row for each named sector, and collect the constituents in any of those sectors.
     let mut sectors = Vec::new();
     let mut in_sectors = BTreeSet::new();
     for SectorMentions { name, warnings, objects, .. } in rank_named_sectors(&entries.collected, counts) {
@@ -68,6 +69,8 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
         in_sectors: in_sectors.len(),
         is_partial,
     };
+
+    // Numbers of constituents appear only in editions for the hub's own staff.
     Ok(Affected { sectors, constituents: opener.counts_constituents.then_some(count) })
 }
 

@@ -156,8 +156,9 @@ impl<'a> ReportObjectReader<'a> {
             .map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
 
-    /// Narrows an object that the report's author may see to the units (separately labelled parts) that its
-    /// audience may see. Returns `None` if the report may not use the object at all.
+    /// Narrows an object that the report's author may see to the units (separately labelled parts) that its readers
+    /// may see. For example, a TLP:GREEN report must not quote a TLP:AMBER indicator. Returns the remainder with
+    /// its citation, or `None` if the report may not use the object at all.
     fn filter_for_audience(
         &self,
         authorised: AuthorisedView,
@@ -167,7 +168,7 @@ impl<'a> ReportObjectReader<'a> {
         let grant = authorised.grant().clone();
         let view = authorised.into_view();
 
-        // The container's marking applies to the object as a whole.
+        // The container is the unit with the title. Its marking (handling rules) applies to the object as a whole.
         let container = view.units().of_kind(UnitKind::Container).next().map(|unit| unit.marking.clone());
         let Some(container) = container.filter(may_use) else { return Ok(None) };
 

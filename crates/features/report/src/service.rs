@@ -102,6 +102,8 @@ impl ReportService {
         // Wait until the principal's objects are counted, and for one of the few slots for building reports.
         let snapshot = self.require_snapshot(&principal, wait).await?;
         let permit = self.report_permits.clone().acquire_owned().await.map_err(ServiceError::internal)?;
+
+        // Build the report with the principal's access rights. `pending` changes only this copy of the draft.
         self.read_as_principal(principal, permit, move |reports, reader| {
             let mut draft = if uses_draft { reports.draft.load()? } else { Draft::default() };
             if let Some(change) = pending {
@@ -112,7 +114,9 @@ impl ReportService {
         .await
     }
 
-    /// Gathers the reference data that a report needs, and builds the report from the counted objects. Blocks.
+    /// Builds a situation report from the already counted objects in `snapshot` and the analysts' edits in `draft`,
+    /// after loading the reference data that it needs. `scope` gives the period and the audience. Blocks the
+    /// thread.
     fn compose_from_snapshot(
         &self,
         reader: Reader<'_>,
@@ -124,10 +128,12 @@ impl ReportService {
     ) -> Result<ComposedReport, ServiceError> {
         let context = &self.context;
 
-        // Only staff see numbers of constituents: they would tell one constituent, or another state, about the others.
+        // Constituents are the organisations that this hub serves. Only staff see how many are affected: the numbers
+        // would tell one constituent, or another state, about the others.
         let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
         let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
 
+        // Load the known exploited vulnerabilities, and the alternative names of topics such as threat actors.
         let exploited = self.exploited.load_catalogue()?;
         let aliases = self.aliases.get_or_rebuild(context)?;
         let opener = ReportObjectReader {
@@ -139,17 +145,21 @@ impl ReportService {
             draft,
             exploited: &exploited,
             counts_constituents,
+
+            // Matching objects to constituents is of use only if some have registered assets, such as networks.
             concerns: (counts_constituents && has_assets).then_some(&self.concerns),
             audience: scope.audience,
             now,
         };
 
+        // Build the report, and give it the web console's address for its links.
         let mut composed = compose_report(&opener, &self.alerts, scope)?;
         composed.report.console = self.console.get().cloned();
         Ok(composed)
     }
 
-    /// Applies a change to the stored draft, completely or not at all. Only for staff.
+    /// Saves an edit to the draft of the situation report, completely or not at all. The edit may clear the draft,
+    /// change its texts, or pin, drop or comment on one entry (item). Only for the hub's own staff.
     pub(crate) async fn change_draft(
         self: &Arc<Self>,
         principal: Principal,
@@ -163,7 +173,8 @@ impl ReportService {
             None => None,
         };
 
-        // A decision must be about an entry that `principal` gets in the report. Taking one back needs no such check.
+        // An edit must concern an entry that `principal` gets in the report. `basis` is what they see of it, and `pins`
+        // are the pinned entries that they see. Undoing an edit needs no such check.
         let (basis, pins) = match &entry {
             Some(entry) if !entry.is_removal_only() => {
                 self.find_entry_basis_and_pins(principal, &request, entry).await?

@@ -8,10 +8,12 @@ use crate::model::{CountRow, LabelOrigin, Report};
 const COMPARED_MIN: u64 = 5;
 
 impl Report {
-    /// Summarises the report in a few sentences: its objects and warnings, and any sector, burst or campaign that
-    /// stands out.
+    /// Summarises the situation report in a few English sentences. There is always one on the objects shared and
+    /// one on the warnings. The others appear only if a sector, a week or a campaign stands out.
     pub fn summary(&self) -> Vec<String> {
         let mut sentences = vec![self.summarise_objects()];
+
+        // These arrived in the period, but are dated before it.
         if self.older.count > 0 {
             sentences.push(format!("Added, but not counted: {}.", text::counted(self.older.count, "older report")));
         }
@@ -22,12 +24,14 @@ impl Report {
             sentences.push(format!("The sector named most often is {}, in {objects}.", sector.name));
         }
 
+        // A burst is a week with far more objects than usual. The newest and largest is first.
         if let Some(burst) = self.bursts.found.first() {
             let subject = burst.subject();
             let count = text::number(burst.objects.count);
             sentences.push(format!("A burst stands out. {subject}: {count} in a week, usually {}.", burst.usual));
         }
 
+        // A campaign is a topic, such as a threat actor, that several countries report.
         if let Some(campaign) = self.campaigns.entries.first() {
             let countries = campaign.spread.countries.len();
             let sources = campaign.spread.independent_sources;

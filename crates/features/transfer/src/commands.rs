@@ -209,7 +209,8 @@ fn format_fork(fork: &PartnerLogFork) -> String {
     text
 }
 
-/// Formats the state of one outgoing transfer: what it may send, and what it has sent.
+/// Formats one outgoing transfer for `cresset transfer status`, as a heading and a table: its health, what it may
+/// send, and what it has sent. A transfer carries objects to another consortium as a series of numbered files.
 fn format_outgoing(export: &ExportStatus) -> String {
     let mut table = Table::new(2);
     table.add_row(["state", &target::format_connector_health(&export.target)]);
@@ -217,6 +218,7 @@ fn format_outgoing(export: &ExportStatus) -> String {
         table.add_row([name, &text]);
     }
 
+    // The ceiling is the strictest sharing label that may be sent. Without one, no content is sent.
     let scope = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));
     table.add_row(["sends", &format!("{scope}, as the account {}", export.account)]);
     if let Some(reason) = &export.paused {
@@ -228,6 +230,8 @@ fn format_outgoing(export: &ExportStatus) -> String {
     if let Some(from) = export.resending_from {
         table.add_row(["resending", &format!("from file {from}")]);
     }
+
+    // Warn if this hub was restored from a backup.
     if let Some(at) = export.restored {
         let caveat = "a receiver of release 0.3.0 may miss withdrawals of objects sent after the backup";
         table.add_row(["restored", &format!("{}; {caveat}", format_utc_time(at))]);

@@ -34,7 +34,9 @@ pub struct ImportConfigError {
     problem: &'static str,
 }
 
-/// Checks the sections against each other, and against the directories that this hub writes files to. Nothing is read.
+/// Validates the `[[transfer_in]]` sections of the configuration, each of which names a partner consortium and the
+/// directory where its files arrive. Each partner and each directory may appear only once, counting the `outgoing`
+/// directories that this hub writes to. Returns the first problem, and reads nothing from disk.
 pub fn check_imports<'a>(
     imports: &'a [ImportConfig],
     outgoing: impl IntoIterator<Item = &'a PathBuf>,
@@ -44,6 +46,8 @@ pub fn check_imports<'a>(
 
     for ImportConfig { partner, directory, .. } in imports {
         let invalid = |problem| Err(ImportConfigError { partner: partner.clone(), problem });
+
+        // Partner names have the same syntax as role names.
         if !is_role(partner) {
             return invalid("`partner` must be the name in the roster: lower-case letters, digits and inner hyphens");
         }

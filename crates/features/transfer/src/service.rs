@@ -78,14 +78,17 @@ impl TransferService {
         }
     }
 
-    /// Returns the status of all partners and transfers, without waiting for a running transfer.
+    /// Builds the answer to `cresset transfer status`: the partners (other consortia with which ours exchanges
+    /// files), and the state of each incoming and outgoing transfer. Does not wait for a running transfer.
     pub fn status(&self) -> TransferStatus {
         let chain = self.log.membership.chain();
         let now = self.log.now();
         let roster = chain.effective();
 
+        // The partners and their terms come from the roster, our signed member list.
         let mut partners = Vec::new();
         for partner in Partners::from_chain(&chain).unwrap_or_default().all() {
+            // Name our hub that handles this partner, or give its id if it is no longer listed.
             let hub = match roster.hub(&partner.hub) {
                 Some(hub) => format!("{} {}", hub.country, hub.domain),
                 None => partner.hub.to_string(),
@@ -96,6 +99,8 @@ impl TransferService {
                 link: partner.link.as_str().to_owned(),
                 hub,
                 agreement: HEXLOWER.encode(&partner.agreement),
+
+                // The strictest sharing label that the agreement allows, and how long the agreement lasts.
                 ceiling: partner.ceiling.label().to_owned(),
                 until: partner.until.0,
                 in_force: partner.is_in_force(now),

@@ -57,7 +57,9 @@ pub(super) async fn handle_add_account(viewer: Viewer, Form { fields: mut form, 
     }
 }
 
-/// Reads the new account's details from the form, and adds any field errors to the form.
+/// Turns the web form for a new account into the request that creates it. `rights` names the permissions to grant.
+/// A missing or invalid field adds an error to `form` and a request is returned all the same, so the caller must
+/// check the form before using the request.
 fn parse_add_request(
     viewer: &Viewer,
     form: &mut FormFields,
@@ -85,7 +87,8 @@ fn parse_add_request(
         need_to_know: rights.contains("need-to-know"),
         groups: form.get_all("groups"),
         certificate: None,
-        // An operator could approve their own release with an account that publishes.
+        // Never grant publishing here. An operator could publish with the new account and approve with their own,
+        // and so act as both people where a release needs two.
         publishes: false,
         contributes: rights.contains("contributes"),
         administers: rights.contains("administers"),

@@ -221,8 +221,9 @@ fn with_stored_values(submitted: FormFields, account: &Account) -> FormFields {
     account.groups.iter().fold(form, |form, group| form.with_value("groups", group.to_string()))
 }
 
-/// Renders an account's page, with the controls that the viewer may use. `submitted` is the input of a rejected
-/// form.
+/// Renders the page on which an operator edits one account, with only the controls that this operator may use.
+/// `submitted` is the input of a rejected form, shown again so that it can be corrected. `is_saved` confirms a
+/// successful change.
 fn render_account(
     viewer: &Viewer,
     account: Arc<Account>,
@@ -237,17 +238,24 @@ fn render_account(
     let template = DetailPage {
         row: AccountRow::new(&account, page.now),
         sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
+
+        // A person's actions are recorded under this number.
         user: if is_person { Some(derive_user_number(&account.id)) } else { None },
         form: with_stored_values(submitted, &account),
+
+        // Why this operator may not edit the account, if so, and what they may do with it.
         obstacle: rights::find_refusal_reason(operator, &account),
         may_give_key: rights::may_give_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),
         rights: rights::list_grantable_rights(operator, account.kind),
+
+        // Groups are offered only for constituents, the outside organisations that the hub serves.
         groups: if account.is_constituent() { list_group_options(viewer) } else { Vec::new() },
         is_saved,
         previews,
         account,
         page,
     };
+
     render_with_status(template.form.status(), &template)
 }

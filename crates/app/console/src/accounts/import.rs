@@ -76,7 +76,8 @@ pub(super) async fn submit_form(State(pending): State<Arc<PendingImports>>, view
     }
 }
 
-/// Shows what importing the uploaded file would change, and keeps the file until the operator confirms.
+/// First step of importing accounts from a CSV file: shows what the uploaded file would change, without changing
+/// anything. The file waits in `pending` until the operator confirms the import.
 async fn show_dry_run(
     pending: &PendingImports,
     viewer: &Viewer,
@@ -97,9 +98,12 @@ async fn show_dry_run(
         return render_form(pending, viewer, form, None);
     };
 
-    // The ticket lets the operator confirm this very file without uploading it again.
+    // A file may hold many accounts, so the page lists only the first ones.
     report.accounts.truncate(LISTED_MAX);
     let previews = assets::preview_products(viewer, std::mem::take(&mut report.products)).await?;
+
+    // Keep the file in memory. The page gets a ticket, with which the operator confirms this very file without
+    // uploading it again.
     let ticket = pending.files.store_and_issue_ticket(viewer.account.id, (file, options));
     render(&DryRunPage {
         page: viewer.new_page(navigation::ACCOUNTS, "Dry run of the import"),

@@ -118,10 +118,14 @@ fn render_case(
     id: &ObjectUuid,
     red: RedContent,
 ) -> PageResult {
+    // Find the most restrictive label on what the viewer may see. A hidden object, a missing one and one that is no
+    // case all get the same answer.
     let tlp = find_strictest_tlp(reader, id)?.ok_or_else(PageError::not_found)?;
     if !is_case(id) {
         return Err(PageError::not_found());
     }
+
+    // Read the case, leaving out TLP:RED content unless the viewer has asked for it.
     let detail = alerts.read_case(&red.select_reader(reader), id)?;
 
     // A case that cannot be read still gets a page if the viewer can open it as TLP:RED.
@@ -131,6 +135,7 @@ fn render_case(
         return Err(PageError::not_found());
     }
 
+    // While the whole case is closed, a placeholder stands in for its title.
     let title = match &detail {
         Some(detail) => detail.case.title.as_str(),
         None => "Opens on request",

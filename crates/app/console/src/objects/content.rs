@@ -203,7 +203,9 @@ impl PagedObjectContent {
         }
     }
 
-    /// Loads the rows of the current page. Each kind of object shows one list at most, and the others stay empty.
+    /// Fills in the table on an object's web page, for the current page of rows only. What is listed depends on the
+    /// kind of object: indicators for a report, vulnerabilities for an advisory, and so on. At most one of the
+    /// lists in `self` is filled, and the others stay empty.
     fn load_rows(
         &mut self,
         context: &GatewayContext,
@@ -211,6 +213,7 @@ impl PagedObjectContent {
         object: &AuthorisedView,
         request: &ObjectRequest,
     ) -> Result<(), PageError> {
+        // Not every unit (part) of an object gets a row, so translate row numbers into positions in the object.
         let range = self.pager.range();
         let positions = self.overview.outline.listed.get(self.pager.range()).unwrap_or_default();
 
@@ -221,6 +224,7 @@ impl PagedObjectContent {
                 rows::add_intelmq_event_details(context, object, &mut self.indicators);
             }
             ObjectPageKind::Advisory => {
+                // The catalogue says which vulnerabilities are known to be exploited.
                 let catalogue = request.exploited.load_catalogue()?;
                 self.vulnerabilities = self.overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
             }
@@ -228,6 +232,8 @@ impl PagedObjectContent {
                 let rules = object.view().units().at(positions.iter().copied());
                 self.rules = rules.map(|unit| DetectionRuleView::new(&unit)).collect();
             }
+
+            // A plain file has nothing to list, and any other object is listed unit by unit.
             ObjectPageKind::File => {}
             ObjectPageKind::Other => self.parts = units::build_rows_in_range(context, object, range),
         }

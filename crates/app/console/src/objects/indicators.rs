@@ -37,15 +37,16 @@ pub(super) struct IntelMqEventDetails {
     pub(super) values: Vec<String>,
 }
 
-/// Builds rows for the units at `positions`, and scores those that are indicators for detection.
-///
-/// `positions` must be in ascending order.
+/// Builds one page of an object's indicator table, with a row for each unit (part of the object) at `positions`,
+/// which must be in ascending order. A unit that is meant for detection, such as a malicious address, also gets its
+/// score or the reason why it is excluded from detection.
 pub(super) fn build_scored_rows(
     context: &GatewayContext,
     reader: &Reader<'_>,
     object: &AuthorisedView,
     positions: &[usize],
 ) -> Result<Vec<IndicatorRow>, StoreError> {
+    // Start with unscored rows, indexed by UUID so that each indicator can find its row.
     let mut rows: Vec<_> =
         units::build_rows_at(context, object, positions).into_iter().map(IndicatorRow::new).collect();
     let mut rows_by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
@@ -64,6 +65,8 @@ pub(super) fn build_scored_rows(
 
     for (indicator, decision) in on_page.iter().zip(decisions) {
         let Some(row) = rows_by_uuid.get_mut(&indicator.uuid) else { continue };
+
+        // Flag a value that somebody has reported as a false positive.
         row.is_reported = !false_positives.find_excluding_sightings(reader, indicator).is_empty();
         row.set_score_or_exclusion(&decision);
     }

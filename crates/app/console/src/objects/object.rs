@@ -131,7 +131,9 @@ async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -
     Ok(response)
 }
 
-/// Renders an object's page, or redirects to the dedicated page for its type. `None` if the object is absent or hidden.
+/// Renders the web page of a shared object, or redirects to the dedicated page for its type. Parts labelled
+/// TLP:RED, the most restricted level, are shown only on request. Returns `None` both if the object is absent and
+/// if it is hidden from the viewer, who must not be able to tell the difference.
 fn render_object(
     viewer: &Viewer,
     reader: &Reader<'_>,
@@ -158,6 +160,8 @@ fn render_object(
 
     match content_reader.open(&handle)? {
         Some(object) => render_opened_object(viewer, reader, &object, &request, has_closed_red).map(Some),
+
+        // Nothing is readable without TLP:RED, so the page only offers to open it.
         None if has_closed_red => render_closed_object(viewer, id, &request).map(Some),
         None => Ok(None),
     }
@@ -185,7 +189,9 @@ fn render_closed_object(viewer: &Viewer, id: &ObjectUuid, request: &ObjectReques
     })
 }
 
-/// Renders an object's content. `has_closed_red` says that it has TLP:RED parts which the viewer has yet to open.
+/// Renders the page of an object that has passed the access check, with its notes and related objects.
+/// `has_closed_red` says that it also has parts labelled TLP:RED (the most restricted level), which the viewer may
+/// read but has yet to ask for.
 fn render_opened_object(
     viewer: &Viewer,
     reader: &Reader<'_>,
@@ -194,6 +200,8 @@ fn render_opened_object(
     has_closed_red: bool,
 ) -> PageResult {
     let as_parts = request.as_parts;
+
+    // An ordinary reader leaves out TLP:RED. Use one that includes it only if the viewer has asked.
     let red_reader = reader.with_red();
     let content_reader = if request.opens_red { &red_reader } else { reader };
 
@@ -221,7 +229,9 @@ impl ObjectPage {
 }
 
 impl ObjectPageDetails {
-    /// Collects what the page shows about an opened object: its history, content, provenance and sightings.
+    /// Collects what the web page shows about an opened object: its history, its content, where it came from, and
+    /// its sightings (reports that its values were seen). Lookups through `reader` return only what the viewer may
+    /// see.
     fn new(
         viewer: &Viewer,
         reader: &Reader<'_>,
@@ -229,6 +239,8 @@ impl ObjectPageDetails {
         request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
+
+        // The handle identifies the stored version, and the grant says which parts of it the viewer may see.
         let handle = object.handle();
         let grant = object.grant();
 
@@ -261,6 +273,8 @@ impl ObjectPageDetails {
             observed: times.observed.map(|(first, last)| format_day_range(first, last)),
             reported: format_utc_day(times.reported) + if times.is_undated { UNDATED } else { "" },
             creator: creator_organisation_name(schema, object.view().units()),
+
+            // An object that came from another consortium is credited to its source there.
             origin: match transferred {
                 Some(source) => source.to_string(),
                 None => format_origin(&context.hub, handle, grant),

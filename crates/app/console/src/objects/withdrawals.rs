@@ -183,7 +183,9 @@ async fn show_withdrawal(
     viewer.read(move |reader| render_withdrawal(&register, &person, reader, &object, form)).await
 }
 
-/// Renders the withdrawal of `object`, whether this hub made it or received it.
+/// Renders the page about an object that its publisher has withdrawn (taken back). If this hub withdrew it, the
+/// page shows what the other hubs did with their copies. If another hub did, it lists the values, such as
+/// addresses, that the operator may now need to unblock.
 fn render_withdrawal(
     register: &WithdrawalRegister,
     viewer: &Viewer,
@@ -191,6 +193,7 @@ fn render_withdrawal(
     object: &ObjectUuid,
     form: FormFields,
 ) -> PageResult {
+    // The copy may already be destroyed, and its title with it.
     let named = find_titled_object(register, reader, object)?;
     let page = viewer.new_page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
 
@@ -202,13 +205,14 @@ fn render_withdrawal(
     // Otherwise another hub withdrew it, and the operator needs to know what to unblock.
     let withdrawal = register.find_received(reader, object)?.ok_or_else(PageError::not_found)?;
 
-    // A copy under legal hold may contain erased data, so its indicators are not shown.
+    // A copy that is kept only for legal reasons may contain erased data, so its indicators are not shown.
     let is_held = withdrawal.here.state == CopyState::Held;
     let indicators = match &named {
         Some(named) if !is_held => list_indicators_to_unblock(viewer.context(), reader, &named.handle)?,
         _ => Vec::new(),
     };
 
+    // Show one page of the values. `false` says that no TLP:RED content has been opened.
     let pager = Pager::new(&form, indicators.len(), false);
     let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
     render_with_status(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })

@@ -20,7 +20,8 @@ struct PolicyPage {
     policy: PolicyInForce,
 }
 
-/// Shows the rules in force, and previews what they would release to one other hub.
+/// Shows the hub's sharing rules, and previews what they would release to the hub named in the form's `recipient`.
+/// This lets an operator check the effect of the rules without publishing anything.
 pub(super) async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
     let hub = &viewer.context().hub;
     let page = viewer.new_page(navigation::POLICY, "Policy");
@@ -29,6 +30,8 @@ pub(super) async fn show_policy(State(operations): Operations, viewer: Viewer, m
     let hubs = list_other_hubs(hub);
     let recipient = form.optional_text("recipient").or_else(|| hubs.first().map(|(domain, _)| domain.clone()));
 
+    // Both calls block, so they run on another thread. The preview keeps its own result, so that the rules can be
+    // shown even if it fails.
     let read = move || {
         let policy = operations.policies.load_active_policy()?;
         Ok((policy, preview_releases(&operations, recipient.as_deref())))
@@ -42,6 +45,7 @@ pub(super) async fn show_policy(State(operations): Operations, viewer: Viewer, m
         // The page already shows the policy error that caused this failure.
         Err(_) if policy.fault.is_some() => Vec::new(),
         Err(error) => {
+            // Report any other failure at the field in which the hub was chosen.
             form.add_service_error("recipient", error)?;
             Vec::new()
         }

@@ -36,12 +36,17 @@ impl NodeMonitor {
         Ok(checks)
     }
 
-    /// Lists every hub of the roster with its connection state and duty contacts, sorted by country.
+    /// Lists every hub in the roster (the consortium's member list), including this one, sorted by country. Each
+    /// row tells an operator whether that hub is connected, whether it has confirmed this hub's log, and whom to
+    /// call there.
     pub(crate) fn list_members(&self) -> Result<Vec<MemberHubRow>, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let logs = self.log.logs();
         let peers = self.status.list_peers().peers;
         let contact_cards = self.contacts.list_contacts()?.hubs;
+
+        // A head, or checkpoint, is a signed state of a log. Load the heads of our log that other hubs have seen,
+        // and our own latest.
         let observations = logs.observed_heads(&self.log.id)?;
         let own_head = logs.head(&self.log.id)?;
 
@@ -60,6 +65,7 @@ impl NodeMonitor {
                 .find(|(observer, observation)| *observer == hub.id && observation.confirmed_by.is_some());
             row.confirmed = confirmation.map(|(_, observation)| observation.heard);
 
+            // Add the people on duty there.
             let cards = contact_cards.iter().filter(|card| card.domain == hub.domain);
             row.contacts = cards.flat_map(|card| &card.contacts).cloned().collect();
             members.push(row);

@@ -96,7 +96,9 @@ impl ConsoleReleasePlanner {
         self.build_plan_view(&plan, &engine, objects, is_author_only).map(Some)
     }
 
-    /// Combines a plan's opened objects with the state of its approval.
+    /// Gathers what the console shows about a plan, which is a prepared publication that says which hub would get
+    /// what. Combines its content, already opened as `objects`, with who made it, who has approved it and when it
+    /// expires.
     fn build_plan_view(
         &self,
         plan: &PendingPlan,
@@ -107,6 +109,8 @@ impl ConsoleReleasePlanner {
         // The approval service knows who has approved, and whether the plan can still be executed.
         let (query, body) = encode_plan_request(plan);
         let state = self.approvals.report_plan_status(&query, &body)?;
+
+        // People are recorded by number, so look up their names for display.
         let sign_off = |user, at| PlanSignOff { user, name: find_user_name(&self.documents.accounts, user), at };
         let approvals = state.approved_by.iter().map(|approval| sign_off(approval.uid, UnixSeconds(approval.at)));
 
@@ -116,11 +120,15 @@ impl ConsoleReleasePlanner {
             options: plan.options.clone(),
             is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
             expires: plan.expires_at(),
+
+            // The policy rules that demand a second person's approval.
             second_person: list_second_person_rules(engine, &plan.plan),
             is_author_only,
             approvals: approvals.collect(),
             outdated: state.outdated,
             has_effect: plan.has_effect,
+
+            // Whether the operator must confirm having read free text that the hub cannot interpret.
             asks_about_text: self.needs_text_confirmation(plan),
             layout: plan.input.layout.clone(),
             objects,
@@ -155,7 +163,10 @@ impl ConsoleReleasePlanner {
         digest: &str,
         is_text_read: bool,
     ) -> Result<PublishResponse, ServiceError> {
+        // Load the plan, a prepared publication that says which hub gets what.
         let plan = self.find_confirmed_plan(reader, id, digest)?;
+
+        // Free text may restrict sharing in words that only a person understands.
         if self.needs_text_confirmation(&plan) && !is_text_read {
             return Err(ServiceError::usage_error("the list has text that the hub does not understand")
                 .with_hint("read it and confirm that it allows this release, or discard the plan"));

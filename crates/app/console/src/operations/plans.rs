@@ -42,7 +42,8 @@ impl PendingPlanReader {
         Ok(self.summarise_plan(reader, &plan)?.map(|_| plan))
     }
 
-    /// Summarises a plan; `None` unless the reader may see every object in full.
+    /// Builds the row for a plan (a prepared publication of one or more objects) in the operator's list of pending
+    /// decisions. Returns `None` if the plan is empty, or unless `reader` may see every object in full.
     pub(super) fn summarise_plan(
         &self,
         reader: &Reader<'_>,
@@ -51,6 +52,7 @@ impl PendingPlanReader {
         // One hidden object hides the whole plan.
         let mut summaries = Vec::new();
         for object in &plan.objects {
+            // The object is not stored yet, so the access check takes its content from the plan.
             let unpublished = self.create_handle(plan, &object.view);
             match self.documents.summarise_object(reader, &unpublished, || Some(object.view.clone()))? {
                 Some(summary) => summaries.push(summary),

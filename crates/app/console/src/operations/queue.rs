@@ -127,14 +127,21 @@ impl DecisionQueues {
         let mut replaces = Vec::new();
         let mut obstacle = None;
         match &item.payload {
+            // Another hub's object that was stopped on arrival.
             QueuePayload::Received(case) => obstacle = case.reason.remedy().map(str::to_owned),
+
+            // One of our own documents, on which the rules could not decide.
             QueuePayload::Review(case) => {
                 questions = self.find_open_questions(id, case)?;
                 options = self.recover_release_options(case);
             }
+
+            // A document from an account that may not publish directly.
             QueuePayload::Contribution(contribution) => {
                 (replaces, obstacle) = self.find_replaced_ids_and_objection(contribution)?
             }
+
+            // A publication that is delayed so that it can still be cancelled.
             QueuePayload::Hold(held) => obstacle = held.refused.clone(),
             QueuePayload::Plan(_) => {}
         }
@@ -170,7 +177,9 @@ impl DecisionQueues {
         }
     }
 
-    /// Admits or rejects a queued item that the reader may see, and records the decision with its reason.
+    /// Carries out an operator's decision to admit or reject item `id` of the queue `kind`. Fails if `reader` may
+    /// not see the item. The service that owns the queue records the decision with its `reason`; a plan (a prepared
+    /// publication) is simply discarded.
     pub(crate) fn apply_decision(
         &self,
         reader: &Reader<'_>,
@@ -184,6 +193,8 @@ impl DecisionQueues {
         let caller = to_caller(reader);
         let reason = reason.to_owned();
         match (kind, decision) {
+            // Admitting accepts an object that was stopped on arrival. Our own documents are published through a
+            // plan instead.
             (PendingKind::Received, QueueDecision::Admit) => {
                 self.reviews.decide_case(caller, ReviewDecisionRequest::Release { id, reason }).map(drop)
             }
@@ -201,6 +212,8 @@ impl DecisionQueues {
                 let existed = self.plans.pending.remove(id);
                 if existed { Ok(()) } else { Err(not_found_error()) }
             }
+
+            // A hold is a delayed publication, so rejecting it cancels it before it is sent.
             (PendingKind::Hold, QueueDecision::Reject) => {
                 self.holds.cancel_publish(caller, CancelPublishRequest { id, reason }).map(drop)
             }
@@ -287,7 +300,9 @@ impl DecisionQueues {
         Ok(Some(PendingSummary { kind, id, title: content.title, tlp: content.tlp, source, reason, since, due }))
     }
 
-    /// Summarises another hub's object that is held for review; `None` if the reader may see none of it.
+    /// Builds the row in the operator's list of pending decisions for another hub's object that was stopped on
+    /// arrival for review. Title, sender and reason are each reduced to what `reader` may know. Returns `None` if
+    /// the object is gone or the reader may see none of it.
     fn summarise_received_case(
         &self,
         reader: &Reader<'_>,
@@ -295,6 +310,8 @@ impl DecisionQueues {
         case: &ReceivedCase,
     ) -> Result<Option<PendingSummary>, ServiceError> {
         let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(None) };
+
+        // The grant says which parts the reader may see, counting those labelled TLP:RED.
         let Some(grant) = reader.with_red().decide_uncached(&handle)? else { return Ok(None) };
 
         // Read the title without TLP:RED access, so that listing an item never causes a logged read.

@@ -63,7 +63,9 @@ pub(super) async fn show_item(
     .await
 }
 
-/// Carries out the action that an operator has chosen for a pending item. If it is refused, shows the item again.
+/// Handles a button press on the page of an item that awaits a decision, such as admitting, rejecting or releasing
+/// it. `address` names the queue and the item. If the input is invalid or the action is refused, shows the item
+/// again with the reason.
 pub(super) async fn handle_action(
     State(operations): Operations,
     viewer: Viewer,
@@ -82,6 +84,9 @@ pub(super) async fn handle_action(
     if form.is_valid() {
         let operations = operations.clone();
         let method = viewer.method;
+
+        // Run the action with the viewer's access rights. The extra `Ok` keeps a refusal from becoming an error
+        // page, so that it can be shown in the form.
         let result = viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await?;
         match result {
             Ok(result) => return render_action_result(&viewer, result),
@@ -160,10 +165,14 @@ fn read_confirmed_digest(form: &mut FormFields) -> String {
 }
 
 impl PendingItemAction {
-    /// Parses the requested action, and adds any field errors to the form.
+    /// Works out which button an operator pressed for item `id` of the queue `kind`, and reads the fields that go
+    /// with it. Missing input is added to `form` as a field error. An action that does not fit this kind of item
+    /// fails as a bad request.
     fn from_form(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
         let action = form.text("action").to_owned();
         Ok(match (action.as_str(), kind) {
+            // A decision needs a written reason, except to discard a plan (a prepared publication) or to cancel a
+            // hold (a delayed one).
             ("admit", PendingKind::Received) => Self::Decide(QueueDecision::Admit, form.require_reason()),
             ("reject", PendingKind::Plan | PendingKind::Hold) => Self::Decide(QueueDecision::Reject, String::new()),
             ("reject", _) => Self::Decide(QueueDecision::Reject, form.require_reason()),
@@ -190,7 +199,9 @@ impl PendingItemAction {
         })
     }
 
-    /// Carries out the action on item `id` of the queue `kind`, and says what to show next.
+    /// Carries out an operator's action on item `id` of the queue `kind`, and says what the browser shows next.
+    /// Publishing takes up to three actions: make a plan of which hub gets what, have it approved, and release it.
+    /// `method` is how the operator signed in, which is checked where two people must agree.
     fn run(
         self,
         operations: &OperatorServices,
@@ -204,13 +215,18 @@ impl PendingItemAction {
         Ok(match self {
             Self::Decide(decision, reason) => {
                 queue.apply_decision(reader, kind, id, decision, &reason)?;
+
+                // Return to the list, where `done` selects the confirmation message.
                 let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
                 ActionResult::Redirect(format!("/release?done={done}"))
             }
             Self::Plan(source, options) => {
+                // Nothing is sent yet: the operator first reads the new plan.
                 let plan_id = releases.create_plan(reader, source, options)?;
                 ActionResult::Redirect(PendingKind::Plan.path(plan_id))
             }
+
+            // In both remaining actions, `digest` identifies the exact plan that the operator saw.
             Self::Approve(digest) => {
                 releases.approve(reader, method, id, &digest)?;
                 ActionResult::Redirect(kind.path(id))

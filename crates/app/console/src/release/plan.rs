@@ -23,19 +23,25 @@ struct PlanPage {
     may_release: bool,
 }
 
-/// Renders a release plan, with the buttons to approve or release it if the viewer may.
+/// Renders a release plan, the preview of which hub would get which parts of a document, with the buttons to
+/// approve or release it if the viewer may. `is_red` says that the viewer has opened TLP:RED content.
 pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_red: bool) -> PageResult {
     let context = viewer.context();
+
+    // The table of parts (units) and recipients is paged across all objects of the plan.
     let unit_count = plan.objects.iter().map(|object| object.view.view().units().len()).sum();
     let pager = Pager::new(&form, unit_count, is_red);
     let matrix = PlanMatrix::new(context, &plan.objects, pager.range());
     let PlanPermissions { needs_sign_in, may_approve, may_release } = PlanPermissions::new(viewer, &plan);
 
+    // The form lets the operator plan again with other options. A contribution, sent by an account that may not
+    // publish directly, has its own choices.
     let choices = if plan.is_contribution {
         ReleaseFormChoices::for_contribution(&context.hub)
     } else {
         ReleaseFormChoices::new(&context.hub)
     };
+
     let page = PlanPage {
         page: viewer.new_page(navigation::RELEASE, "Dry run"),
         form: options_form::prefill_form(form, &plan.options),

@@ -112,7 +112,9 @@ impl OidcProvider {
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
     }
 
-    /// Posts the authorization code to the provider's token endpoint (RFC 6749 section 4.1.3).
+    /// Exchanges the one-time `code`, with which a browser returns from single sign-on, for the user's tokens
+    /// (RFC 6749 section 4.1.3). `attempt` is the secret in that browser's sign-in cookie, and `callback` is the URL to
+    /// which it returned. The tokens are not yet verified.
     async fn request_tokens(
         &self,
         endpoints: &OidcEndpoints,
@@ -142,6 +144,7 @@ impl OidcProvider {
             request = request.header(header::AUTHORIZATION, authorization);
         }
 
+        // Limit the wait and the size of the answer. A refusal contains no ID token, so it fails to parse.
         let response = token_endpoint
             .send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX)
             .await
@@ -188,7 +191,9 @@ impl OidcProvider {
         self.build_endpoint_clients(document)
     }
 
-    /// Checks a discovery document, and creates the clients and the token verifier for the endpoints in it.
+    /// Prepares single sign-on from the identity provider's discovery document, in which it lists its URLs. Returns
+    /// the address to which browsers are sent, HTTP clients for the token and user-info endpoints, and a verifier
+    /// for the provider's tokens. Fails if the document is about another issuer or a required URL is unusable.
     fn build_endpoint_clients(&self, document: OidcDiscoveryDocument) -> Result<OidcEndpoints, String> {
         // The document must be about the issuer that was asked (OpenID Connect Discovery 1.0 section 4.3).
         if document.issuer != self.settings.issuer {
@@ -198,9 +203,11 @@ impl OidcProvider {
             ));
         }
 
+        // `jwks_uri` is where the provider publishes the keys that sign its tokens.
         let verifier_config = self.build_verifier_config(document.jwks_uri);
         let authorization = parse_authorization_endpoint(&document.authorization_endpoint)?;
 
+        // Providers differ in whether they want our client secret in a header or in the request body.
         let methods = document.token_endpoint_auth_methods_supported.unwrap_or_default();
         Ok(OidcEndpoints {
             wants_secret_in_body: needs_secret_in_body(&methods),

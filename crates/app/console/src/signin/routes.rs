@@ -113,7 +113,9 @@ async fn redirect_to_provider(State(state): State<Arc<SignInState>>, query: Form
     }
 }
 
-/// Completes single sign-on when the identity provider sends the browser back with an authorization code.
+/// Completes single sign-on when the identity provider sends the browser back with a one-time authorization code.
+/// Checks that this browser began the sign-in, asks the provider who the user is, and starts a session for their
+/// account. If a check fails, shows a page that says why.
 async fn handle_provider_callback(
     State(state): State<Arc<SignInState>>,
     headers: HeaderMap,
@@ -121,7 +123,8 @@ async fn handle_provider_callback(
 ) -> PageResult {
     let provider = state.provider.as_ref().ok_or_else(PageError::not_found)?;
 
-    // The cookie holds this attempt's secret and the return path. The `state` parameter must derive from that secret.
+    // The cookie, set when the sign-in began, is `secret.return-path`. The `state` parameter must derive from that
+    // secret, so that nobody can have another person's browser complete their sign-in.
     let cookie = state.site.read_cookie(&headers, "signin").unwrap_or_default();
     let (secret, next) = cookie.split_once('.').unwrap_or_default();
     let attempt = match SessionSecret::parse(secret) {
@@ -144,6 +147,8 @@ async fn handle_provider_callback(
             "No enabled account has your subject, {subject}. Ask the hub's operator for one."
         ));
     };
+
+    // Send the user on to the page that they first asked for.
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
     state.start_session(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
 }

@@ -127,7 +127,9 @@ fn filter_warnings(entries: &mut Vec<AlertEntry>, query: &FormFields) -> Result<
     })
 }
 
-/// Shows the alerts, objects and withdrawals since the viewer's last visit, or of the last 24 hours.
+/// Shows the alerts, shared objects and withdrawals that are new since the viewer's last visit, so that they can
+/// catch up. Shows the last 24 hours instead on a first visit, or if the query has `hours=24`. Also records this
+/// visit.
 pub(super) async fn show_recent_changes(
     State((alerts, activity)): SituationState,
     viewer: Viewer,
@@ -145,13 +147,14 @@ pub(super) async fn show_recent_changes(
     };
     let since = requested_start.max(compute_history_start(page.now));
 
-    // Paging links must keep the chosen period.
+    // Alerts and objects are paged separately. The paging links of both must keep the chosen period.
     let base_url = format!("{NEW_PATH}?{}", if is_day { "hours=24&" } else { "" });
     let entries = load_recent_alerts(alerts, &viewer, since).await?;
     let warnings =
         PagedAlertList::select_page(entries, format!("{base_url}warnings="), parse_page_number(&query, "warnings"));
     let objects = load_recent_objects(&activity, &viewer, &query, &base_url, since).await?;
 
+    // Let the page explain why the period may differ from the one asked for.
     let is_first_visit = last_visit.is_none();
     let is_cut = since > requested_start;
     render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })

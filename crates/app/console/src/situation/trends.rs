@@ -49,8 +49,11 @@ struct PeriodCountPair {
 }
 
 impl Trends {
-    /// Computes the trends of the last `days` days, including today.
+    /// Computes the dashboard's totals, charts and rankings for the last `days` days, including today. `history`
+    /// holds daily counts of shared objects, and `now` is in Unix seconds. Totals are compared with the period
+    /// before, such as this week with last week.
     pub(super) fn compute(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
+        // Days are numbered from the Unix epoch.
         let today = now / SECONDS_PER_DAY;
         let first = (today + 1).saturating_sub(days);
         let hubs = HubCountries::from_roster(hub);
@@ -58,6 +61,8 @@ impl Trends {
         // Figures are compared with the period before, so the counts cover both.
         let both_periods = first.saturating_sub(days)..first + days;
         let counts: Vec<_> = history.iter().filter(|count| both_periods.contains(&count.day)).collect();
+
+        // Figures link to the objects that they count. `all` is the filter from which those links start.
         let all =
             ActivitySelection::default().reported_during(first * SECONDS_PER_DAY..(first + days) * SECONDS_PER_DAY);
         let period = TrendPeriod { counts: &counts, first, days, all: &all };
@@ -71,6 +76,8 @@ impl Trends {
 
         Self {
             older: all.select_late_arrivals().to_linked_count(late_arrivals.map(|count| count.objects).sum()),
+
+            // The statistics carry the most restrictive sharing label of the data behind them.
             marking: period.find_strictest_tlp(history, &bursts),
             objects: period.compute_total(|count| count.objects, &all),
             indicators: period.compute_total(|count| count.indicators, &all.with_indicators()),

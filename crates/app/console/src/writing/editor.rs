@@ -38,20 +38,22 @@ pub(super) async fn show_empty_editor(viewer: Viewer) -> PageResult {
     render_editor(&viewer, FormFields::default().with_value("date", today), Vec::new(), None)
 }
 
-/// Handles the editor's form: makes a release plan if asked to and all is valid, and otherwise shows the editor
-/// again.
-///
-/// A correction also starts here, because opening TLP:RED requires a POST.
+/// Handles every submission of the editor in which an operator writes or corrects an event (a threat report). If
+/// they ask to proceed and all is valid, redirects to a release plan, the preview of which hub would get what.
+/// Otherwise shows the editor again. A correction also starts here, because opening content labelled TLP:RED
+/// requires a POST.
 pub(super) async fn handle_editor_form(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let form = form.fields;
     let now = viewer.context().hub.now().0;
 
+    // The server keeps no draft, so rebuild it from the form, the event being corrected and any pasted text.
     let stored = load_event_to_correct(&viewer, &form).await?;
     let (mut form, rows) = merge_stored_event(form, stored.as_ref());
     let pasted = read_pasted_text(&viewer, &mut form).await?;
 
-    // A pasted text is planned only after the person has been shown the values that were found in it.
+    // The person must first see the values that were found in pasted text. The form's `digest` identifies what they
+    // were last shown.
     let is_unseen = pasted.as_ref().is_some_and(|pasted| !form.has("digest", &pasted.digest));
     if !form.has("action", "plan") || is_unseen {
         return render_editor(&viewer, form, rows, pasted);
@@ -91,7 +93,9 @@ async fn read_pasted_text(viewer: &Viewer, form: &mut FormFields) -> Result<Opti
     }
 }
 
-/// Drafts a new event, or the next version of `stored`. Returns `None` if the form has errors.
+/// Turns the editor's input into a document for publishing: a new event (threat report), or the next version of
+/// `stored`. `rows` are the edits to its existing values, and `pasted` holds values to add. Returns `None` if the
+/// input is invalid, with the errors added to `form`.
 fn draft_event(
     viewer: &Viewer,
     form: &mut FormFields,
@@ -100,7 +104,7 @@ fn draft_event(
     pasted: Option<&PastedText>,
     now: u64,
 ) -> Option<PublishDraft> {
-    // A case lists its participating hubs in a tag.
+    // A case is an event for an investigation that hubs share. It lists the participating hubs in a tag.
     let mut header = EventHeader::from_form(form);
     if let Some(case) = &mut stored
         && case.is_case
@@ -115,6 +119,8 @@ fn draft_event(
 
     Some(match stored {
         Some(stored) => draft_correction(stored, &header, rows, pasted, now),
+
+        // The field `to` names the recipients.
         None => draft_first_version(header, &form.get_all("to"), pasted, now),
     })
 }

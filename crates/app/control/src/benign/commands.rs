@@ -84,7 +84,9 @@ pub fn run(client: &ControlClient, command: &BenignCommand, output: Output) -> C
     output.print_success(&answer, |answer| format!("{heading}\n{}", render_entry_table(&answer.entries)))
 }
 
-/// Imports each list by itself, so that an invalid one does not stop the others.
+/// Imports lists of known harmless values, such as public DNS resolvers, which must stay out of block lists. Each
+/// list is sent by itself, so that an invalid one does not stop the others. Prints one combined report, and returns
+/// a failure exit code if any list was skipped.
 fn import_lists(
     client: &ControlClient,
     paths: &[PathBuf],
@@ -101,10 +103,14 @@ fn import_lists(
                 answer.entries.extend(imported.entries);
                 answer.warnings.extend(imported.warnings);
             }
+
+            // One bad list among several: warn and carry on.
             Err(error) if lists.len() > 1 && is_fault_of_list(&error) => {
                 answer.warnings.push(format!("`{}` was skipped: {error}", path.display()));
                 exit_code = ExitCode::Failure;
             }
+
+            // This is the only list, or the error is not about the list at all.
             Err(error) => return Err(error),
         }
     }

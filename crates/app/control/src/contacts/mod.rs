@@ -62,7 +62,9 @@ async fn handle_change(State(control): RouteState, body: Body) -> ApiResult<Cont
     Ok(Json(control.list_contacts()?))
 }
 
-/// Encrypts all contacts for an associate member, if its role may read them.
+/// Returns the duty contacts of all hubs as a hex-encoded file that only the associate `to` can decrypt. An
+/// associate is a member without a hub, such as a coordinator. Fails unless the roster (the signed member list)
+/// names it with a role that may read contacts.
 async fn handle_encrypted_copy(
     State(control): RouteState,
     Params(query): Params<ContactCopyQuery>,
@@ -72,6 +74,7 @@ async fn handle_encrypted_copy(
     let Some(associate) = snapshot.associates.iter().find(|associate| associate.name == to) else {
         return Err(ServiceError::not_found_with_message(format!("no associate `{to}` in the roster")).into());
     };
+
     if !associate.role.may_read(AssociateDataKind::Contacts) {
         let role = associate.role.word();
         return Err(
@@ -81,13 +84,15 @@ async fn handle_encrypted_copy(
 
     let directory = control.load_directory()?;
 
-    // The encryption is bound to the consortium, the sender and the recipient.
+    // Encrypt to the associate's public key. `info` binds the result to the consortium, the sender and the recipient,
+    // so that it does not decrypt under other names. There is no further associated data.
     let consortium = control.log.consortium;
     let from = control.log.me;
     let info = SealedContactDirectory::info(Suite::Hybrid2026, &consortium, &from, &to);
     let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
     let sealed = sealed.map_err(ServiceError::internal)?;
 
+    // Those three travel in the clear, because the recipient needs them to decrypt.
     let copy = SealedContactDirectory { consortium, from, to, sealed };
     let file = HEXLOWER.encode(&copy.to_bytes());
     Ok(Json(ContactCopyResponse { to: copy.to, hubs: directory.cards.len(), file }))

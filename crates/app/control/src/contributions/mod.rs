@@ -110,17 +110,20 @@ impl ContributionService {
         self.find_objects_replaced_by(accounts, &summary, &native)
     }
 
-    /// Lists the stored objects that the document `native` would replace, each with its owner's name and whether it
-    /// belongs to someone other than the contributor.
+    /// Lists the stored objects that publishing a contribution would overwrite, so that an operator sees this
+    /// before approving it. A contribution is a document (`native`) from an account that may not publish directly.
+    /// Each result has its owner's name, and is `foreign` if it belongs to someone other than the contributor.
     fn find_objects_replaced_by(
         &self,
         accounts: &Accounts,
         summary: &ContributionSummary,
         native: &[u8],
     ) -> Result<Vec<ReplacedObject>, ServiceError> {
+        // Find the contributing organisation. MISP events wait elsewhere, and are not found in this queue.
         let submission = self.submissions.get(QueueNumber(summary.id))?;
         let contributor = submission.map(|submission| Owner::Organisation(submission.organisation));
 
+        // Owners are stored as ids, so prepare to look up their names.
         let accounts = accounts.snapshot();
         let membership = self.log.membership.snapshot();
         let organisation_names: BTreeMap<_, _> =
@@ -131,7 +134,7 @@ impl ContributionService {
             let owner = describe_owner(content.owner, &membership, &organisation_names);
             let foreign = match contributor {
                 Some(contributor) => !contributor.may_change(content.owner),
-                // The contribution is a MISP event, which replaces only itself.
+                // A MISP event replaces only itself, and its summary already says whether someone else owns it.
                 None => summary.taken,
             };
             replaced.push(ReplacedObject { id: content.id, object: content.object.hyphenated(), owner, foreign });

@@ -36,7 +36,9 @@ fn set_last_backup_time(store: &Store, time: UnixSeconds) -> std::io::Result<()>
     }
 }
 
-/// Writes a backup. It omits the anti-rollback fence (the last signed checkpoint), by which a hub detects that it was restored.
+/// Writes a backup of the hub's database, keys and attachments into `directory`, and returns its size and any
+/// warnings. It deliberately omits the fence, the record of the last log state that the hub signed: by comparing
+/// with that record, a hub detects that it was restored to an older state.
 pub fn back_up(
     store: &Store,
     data_dir: &DataDir,
@@ -55,6 +57,7 @@ pub fn back_up(
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let attachment_copy = cresset_attachments::backup::back_up(store, attachments, directory);
 
+    // Objects are stored encrypted, so a backup without their keys is unreadable.
     let mut warnings = Vec::new();
     if !manifest.has_data_keys() {
         warnings
@@ -63,6 +66,8 @@ pub fn back_up(
         // Monitoring counts only a backup that is both readable and complete.
         warnings.extend(record_backup_time(store, now));
     }
+
+    // Also save what was erased and what operators decided, which a restore must not undo.
     warnings.extend(back_up_erasures_and_actions(store, data_dir, directory));
     warnings.extend(list_content_warnings(store, directory, &name)?);
 

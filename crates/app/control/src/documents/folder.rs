@@ -36,8 +36,9 @@ pub(crate) fn list_publishable_files(folder: &Path, format: Option<&str>) -> Res
     Err(CommandError::input_error(folder, "it has no files to publish", hint))
 }
 
-/// Lists the files in `root` whose names have one of `endings`, sorted by path. Skips hidden files and a feed's
-/// manifest.
+/// Finds the files to publish when the user names a directory: those in `root` whose names have one of `endings`,
+/// such as `.json`, sorted by path. Skips hidden files and `manifest.json`, which is only the index of a feed.
+/// Fails if a folder cannot be read or there are too many files.
 fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
     let mut folders = vec![root.to_owned()];
     let mut files = Vec::new();
@@ -47,6 +48,8 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
         let read_error = |source| CommandError::file_error(&folder, source);
         for entry in fs::read_dir(&folder).map_err(read_error)? {
             let entry = entry.map_err(read_error)?;
+
+            // A name that is to be skipped yields `None`.
             let Some(name) = normalise_file_name(&entry) else { continue };
 
             // Links to folders are not followed: they can form a loop.
@@ -56,6 +59,7 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
                 files.push(entry.path());
             }
 
+            // Check the limit on the way, so that a huge tree fails early.
             check_file_count(root, files.len())?;
         }
     }

@@ -103,7 +103,9 @@ impl ValidatedFile {
 }
 
 impl ValidatedFiles {
-    /// Reads and validates all files. If there are MISP files, one invalid file aborts the command; otherwise only that file fails.
+    /// Reads and validates the files and folders given to `cresset publish`, before anything is sent to the hub. An
+    /// invalid file is normally listed in `failed`, and the others go ahead. If any file is in MISP format,
+    /// however, one invalid file aborts the whole command.
     pub fn read_and_validate(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
         let files = expand_paths(paths, options)?;
         let mut result =
@@ -143,6 +145,7 @@ impl ValidatedFiles {
             return Err(result.failed.remove(0));
         }
 
+        // Put files of one format next to each other, for sending in batches.
         result.files.sort_by_key(|document| document.media_type);
         Ok(result)
     }
@@ -305,7 +308,9 @@ fn build_import_options<'a>(options: &'a FileOptions, path: &'a Path) -> FileImp
     FileImportOptions { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
 }
 
-/// Validates a document in the same way as the hub will.
+/// Validates one file in the same way as the hub will, so that `cresset publish` can report a bad file before
+/// sending anything. Returns the document with its size and the number of objects, such as events, that it
+/// contains.
 fn validate_document(path: &Path, (imported, layout): DocumentWithLayout<'_>) -> Result<ValidatedFile, IntakeError> {
     let media_type = imported.stated_media_type();
     let format = imported.format;
@@ -314,7 +319,7 @@ fn validate_document(path: &Path, (imported, layout): DocumentWithLayout<'_>) ->
         // MISP is the default format, and states no media type.
         None => misp::intake::check(&imported.document)?,
         Some(_) => {
-            // The objects are only counted, so a dummy secret will do.
+            // The normalised document is only counted and never sent, so a dummy secret and no groups will do.
             let normalised =
                 format.normalise(imported.document.clone(), &IntakeContext { secret: &[0; 32], groups: &[] })?;
             format.summarise(&normalised.document)?.len()

@@ -199,16 +199,17 @@ impl ExplainedRecipient {
         ))
     }
 
-    /// Lists the units that the hub does not get, each with the alternative sets of changes that would release it.
-    ///
-    /// `received` holds the units that the hub already has of a published object. It is `None` for an unpublished
-    /// document.
+    /// Answers "why does that hub not get all of this object?". Lists the withheld units (separately labelled
+    /// parts), each with the alternative sets of changes that would release it. `budget` limits the search for such
+    /// changes. `received` holds the units that the hub already has of a published object, and is `None` for an
+    /// unpublished document.
     fn explain_withheld_units(
         &self,
         planned: &PlannedPublish,
         received: Option<&BTreeSet<u32>>,
         budget: &mut SuggestionBudget,
     ) -> Result<ExplainedObject, ServiceError> {
+        // The table holds policy's decision for each unit and recipient. Find this hub in it.
         let table = &planned.plan.audit;
         let labels = label_units(&planned.parsed.object.units);
         let recipient_index = self.recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
@@ -217,10 +218,11 @@ impl ExplainedRecipient {
         let engine = load_deciding_engine(&self.explainer, table)?;
         let suggestions = why_not(&engine, table, recipient_index, &self.snapshot.groups_of(&self.hub), budget);
 
-        // Each decision covers a group of units (separately labelled parts of the object).
+        // Each decision covers a group of units.
         let mut answers = Vec::new();
         for mut decision in explain(&engine, table, recipient_index) {
             let ways = match (decision.outcome, received) {
+                // The hub will get these on publishing, so there is nothing to explain.
                 (Outcome::Permit, None) => continue,
 
                 // Policy permits these units now, though an earlier release may have withheld them.

@@ -108,10 +108,13 @@ impl<'l> ConfirmationSnapshot<'l> {
     /// first that an auditor cannot yet rely on. Leaves dated after `until` are outside the audit, and need no
     /// confirmation.
     pub fn compute_confirmation(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
+        // A hub confirms our log by recording its signed state in its own. An audit asks for a majority of the
+        // other Member States; where there are too few for that, one will do.
         let majority = self.confirmations.majority_threshold();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
 
-        // Include the last confirmed leaf, whose time is needed if no leaf follows it.
+        // Read a bounded stretch of what follows. Include the last confirmed leaf, whose time is needed if no leaf
+        // follows it.
         let start = confirmed_size.saturating_sub(1);
         let end = size.min(confirmed_size + LEAVES_MAX);
         let entries = self.local.logs().entries(&self.log, start..end)?;
@@ -123,7 +126,8 @@ impl<'l> ConfirmationSnapshot<'l> {
             .filter(|(index, leaf)| *index >= confirmed_size && leaf.kind != LeafKind::Heads)
             .collect();
 
-        // Leaves beyond those that were examined are assumed to need confirmation.
+        // Find the first of these that the audit covers. If there is none, but reading stopped early and within the
+        // audited period, assume that the next leaf needs confirmation.
         let mut first_unconfirmed = self.find_first_audited_leaf(&unconfirmed, until)?;
         if first_unconfirmed.is_none() && end < size && last_time.is_some_and(|time| is_not_after_end(time, until)) {
             first_unconfirmed = Some(end);
@@ -135,6 +139,8 @@ impl<'l> ConfirmationSnapshot<'l> {
             confirmed_size,
             confirmed_until: if confirmed_size == 0 { None } else { find_confirmed_time(&unconfirmed, last_time) },
             first_unconfirmed,
+
+            // The Member States that have yet to confirm that leaf.
             missing: first_unconfirmed.map(|index| self.list_unconfirming_states(LeafIndex(index))).unwrap_or_default(),
         })
     }

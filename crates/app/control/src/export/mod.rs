@@ -119,15 +119,19 @@ impl AuditExportService {
         Ok(ValidatedExport { path, period, hubs, own_log: own })
     }
 
-    /// Writes an audit bundle: the logs, the selected private records, and then the files that the manifest does
-    /// not list. Blocks the thread.
+    /// Writes an audit bundle, the files from which an auditor checks offline what this hub shared. It holds the
+    /// hubs' logs and the selected private records of this hub's decisions, all listed in a manifest, and then a
+    /// few unlisted files. Returns counts and warnings for the operator. Blocks the thread.
     fn write_bundle(&self, request: ExportRequest, export: ValidatedExport) -> Result<ExportResponse, ServiceError> {
         let log = &self.lifecycle.log;
         let destination = resolve_destination(&export.path, request.archive)?;
+
+        // Log outstanding receipts first, so that the bundle can include them.
         let mut warnings = self.log_receipts_and_collect_warnings(&request, &export);
 
         let scope = self.build_scope(export.own_log, export.is_unfiltered())?;
-        // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
+        // Other hubs confirm our log by entries in theirs. Load those before the logs are copied, so that the bundle
+        // contains every confirmation counted here.
         let confirmations = ConfirmationSnapshot::load(log, &export.own_log)?;
         let (mut bundle, released) = self.write_records(destination, &scope, &request, &export)?;
         timestamps::add_to_bundle(&self.store, &mut bundle)?;
@@ -149,6 +153,7 @@ impl AuditExportService {
             self.add_readme(&mut bundle, &request, &export, scope.created, signed, confirmation.as_ref())?;
         }
 
+        // Close the bundle, and count its files and log entries (leaves).
         let manifest = bundle.finish()?;
         let files = manifest.files.len() as u64;
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
@@ -233,8 +238,9 @@ impl AuditExportService {
         self.try_sign_bundle(bundle, export, created, warnings)
     }
 
-    /// Begins a bundle with the logs and the selected private records. If the request asks for titles, also returns the
-    /// objects whose releases those records show.
+    /// Begins an audit bundle (an export for an auditor) with the logs and this hub's private records of its
+    /// decisions, limited to the period and the hubs in `export`. If the request asks for titles, also returns the
+    /// ids of the objects that those records show as released, so that their titles can be added later.
     fn write_records(
         &self,
         destination: BundleDestination<'_>,
@@ -249,7 +255,11 @@ impl AuditExportService {
         let selection = RecordSelection {
             period: export.period,
             filter: &mut |index, leaf, opening| {
+                // `leaf` is the public log entry, and `opening` the private record behind it. Naming no hubs
+                // selects every record.
                 let is_included = export.hubs.is_empty() || hub_filter.select_record(index, leaf, opening)?;
+
+                // Only the record of a release decodes here; other kinds are passed over.
                 if is_included
                     && request.titles.is_some()
                     && let Ok(release) = ReleaseShare::decode(&opening.share)
@@ -264,9 +274,9 @@ impl AuditExportService {
         Ok((bundle, released))
     }
 
-    /// Adds this hub's signature to the bundle, or else a warning to `warnings`. Returns whether it is signed.
-    ///
-    /// Signing is optional: an audit matters most when the token is lost or the hub has left, and the logs are signed anyway.
+    /// Signs an export for an auditor, to prove which hub made it. Returns whether it is signed. If signing fails,
+    /// only adds to `warnings`: an audit matters most when the signing device is lost or the hub has left, and the
+    /// logs inside are signed anyway.
     fn try_sign_bundle(
         &self,
         bundle: &mut UnfinishedBundle,
@@ -274,6 +284,7 @@ impl AuditExportService {
         created: UnixSeconds,
         warnings: &mut Vec<String>,
     ) -> Result<bool, ServiceError> {
+        // Sign the digest of the bundle's file list (manifest), and the filters that chose its records.
         let statement = ExportStatement {
             manifest: bundle.digest(),
             log: self.lifecycle.log.id,
@@ -283,6 +294,7 @@ impl AuditExportService {
 
         match audit_bundle::sign_export(&self.lifecycle, &statement, created) {
             Ok(signature) => {
+                // The signature covers the file list, so it cannot be on that list itself.
                 bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
                 Ok(true)
             }

@@ -22,10 +22,12 @@ pub(super) struct BundleReadme<'r> {
 }
 
 impl BundleReadme<'_> {
-    /// Renders the README: what the bundle holds, and the commands that verify it.
+    /// Renders the README of an audit bundle (an export of the hubs' logs), for an auditor who has never seen one.
+    /// It says who made the export and what it holds, and gives the commands that verify it.
     pub(super) fn render(&self) -> String {
         let Self { file_name, exporter, .. } = self;
 
+        // Say in words which records the export was limited to, if any.
         let filters = self.list_filters();
         let phrases: Vec<String> = filters.iter().map(|(flag, value)| format!("{flag} {value}")).collect();
         let records = if phrases.is_empty() { "all".to_owned() } else { format!("only those {}", phrases.join(", ")) };
@@ -34,6 +36,7 @@ impl BundleReadme<'_> {
         let flags: String = filters.iter().map(|(flag, value)| format!(" --{flag} {value}")).collect();
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
 
+        // Describe the content, and how much of the log other hubs have confirmed.
         let content = self.describe_content();
         let confirmation = self.confirmation.map(LogConfirmation::explain_status).unwrap_or_default().join("\n");
 

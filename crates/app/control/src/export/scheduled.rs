@@ -99,19 +99,20 @@ impl ScheduledExport {
         Self { service, config, position_file: data_dir.join(POSITION_FILE), handle, has_started: false }
     }
 
-    /// Writes a signed bundle with up to `leaves_max` new leaves of each log, and records how far the export has
-    /// come.
+    /// Writes the next in a series of signed archives (bundles) with which an auditor follows the hubs' logs. It
+    /// holds up to `leaves_max` new entries of each log, and a position file records how far the export has come.
+    /// Returns `More` if entries remain, and `Idle` once it has caught up.
     pub(super) fn export_next(&self, leaves_max: u64) -> Result<StepProgress, ServiceError> {
         let lifecycle = &self.service.lifecycle;
         let directory = &self.config.directory;
         let prefix = format!("{}_", lifecycle.log.origin.domain());
         self.prune_and_check_quota(&prefix)?;
 
-        // Continue where the last bundle ended.
+        // Continue where the last bundle ended. `sizes` counts the entries already exported from each log.
         let previous = self.load_position().unwrap_or_default();
         let mut sizes = previous.parse_sizes();
 
-        // The auditor has the older rosters from earlier bundles.
+        // Leave out the older rosters (versions of the member list), which the auditor has from earlier bundles.
         let mut scope = self.service.build_scope(lifecycle.log.id, false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
         scope.rosters.retain(|(version, _)| version.0 >= previous.roster.min(roster));
@@ -122,6 +123,8 @@ impl ScheduledExport {
         let mut bundle =
             self.service.store.write_increment(BundleDestination::Archive(&path), &scope, &mut sizes, leaves_max)?;
         self.sign_bundle(&mut bundle, &scope)?;
+
+        // The export has caught up if `sizes` has reached the end of every log.
         let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
 
         // Save the position last, so that a failed export is repeated.

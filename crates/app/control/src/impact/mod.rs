@@ -26,13 +26,16 @@ pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/impact", get(handle_impact)).with_state(logs)
 }
 
-/// Reports what this hub has released to another since a given time, from the records in every generation of its
-/// log.
+/// Reports what this hub has released to another hub since a given time, for example to assess the damage if that
+/// hub was compromised. The answer comes from the records in this hub's log, including earlier logs (generations)
+/// that were replaced after a loss or fork.
 async fn handle_impact(
     State(logs): State<LogQueryService>,
     Params(query): Params<ImpactQuery>,
 ) -> ApiResult<ImpactResponse> {
     let LogQueryService { log: local, store } = logs;
+
+    // Look up the other hub, and our own logs, in the consortium's member list.
     let snapshot = local.membership.snapshot();
     let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_with_message)?.clone();
     let own_logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
@@ -54,6 +57,8 @@ async fn handle_impact(
         country: hub.country.to_string(),
         domain: hub.domain,
         since: since.0,
+
+        // Totals by sharing label and kind of personal data.
         classes: impact.list_classes(),
         releases: impact.releases,
         unreadable: impact.unreadable,
@@ -86,7 +91,8 @@ impl ImpactTotals {
         classes.collect()
     }
 
-    /// Reads the RELEASE records of one log generation. Missing records are counted, because they could have released anything.
+    /// Scans one of this hub's logs, and adds what was released to `hub` from `since` onwards to the totals.
+    /// Missing records are counted as `unreadable`, because they could have released anything.
     fn add_releases_from_log(
         &mut self,
         store: &Store,
@@ -95,6 +101,7 @@ impl ImpactTotals {
         since: UnixSeconds,
     ) -> Result<(), StoreError> {
         let size = match store.logs.log_size(&log.id) {
+            // The whole log is missing from this store, which counts as one unreadable record.
             Err(StoreError::UnknownLog { .. }) => {
                 self.unreadable += 1;
                 return Ok(());
@@ -102,7 +109,8 @@ impl ImpactTotals {
             size => size?.0,
         };
 
-        // Read in batches to bound memory. Only a private leaf can be a release.
+        // Read in batches to bound memory. Releases are logged as private leaves: entries whose record other hubs
+        // cannot read.
         for from in (0..size).step_by(ENTRIES_PER_READ) {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
             for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
@@ -114,7 +122,9 @@ impl ImpactTotals {
         Ok(())
     }
 
-    /// Adds a private leaf to the totals if it is a release, or counts it as unreadable if it may be one.
+    /// Examines one private log entry (leaf), while adding up what was shared with `hub`. If it records a release,
+    /// adds that to the totals; other records are ignored. If its data is missing or damaged, counts it as
+    /// unreadable, because it may have been a release.
     fn add_private_leaf(
         &mut self,
         store: &Store,
@@ -123,7 +133,7 @@ impl ImpactTotals {
         time: UnixSeconds,
         hub: &HubId,
     ) -> Result<(), StoreError> {
-        // The log holds only a commitment. Its opening, which is stored separately, says what kind of record it is.
+        // The log holds only a hash of the record. The record itself, its opening, is stored separately.
         let opening = store.logs.opening(&log.id, index)?;
         if let Some(opening) = &opening
             && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
@@ -131,7 +141,7 @@ impl ImpactTotals {
             return Ok(());
         }
 
-        // A release is readable only with both its opening and its audit part.
+        // The audit part is the table of which hub got what. A release is readable only with both that and its opening.
         let table = match store.logs.audit_part(&log.id, index)? {
             Some(part) if opening.is_some() => ReleaseAudit::from_bytes(&part.audit).ok(),
             _ => None,
@@ -147,10 +157,11 @@ impl ImpactTotals {
     /// TLP and their kind of personal data. `origin` and `index` locate the release in the log. A release that gave
     /// the hub nothing is not listed.
     fn add_release(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
+        // `table` says which recipient got which unit, and refers to recipients by position.
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
         let units_by_class = count_released_units(table, recipient);
 
-        // The maximum is the strictest.
+        // List the release under the strictest (greatest) TLP and kind of personal data. No units means no entry.
         let Some(tlp) = units_by_class.keys().map(|(tlp, _)| *tlp).max() else { return };
         let Some(role) = units_by_class.keys().map(|(_, role)| *role).max() else { return };
 
@@ -166,6 +177,7 @@ impl ImpactTotals {
             personal: personal_data_label(role).to_owned(),
         });
 
+        // A release counts once in every class of which it gave units.
         for (class, units) in units_by_class {
             let (total_units, releases) = self.classes.entry(class).or_default();
             *total_units += units;

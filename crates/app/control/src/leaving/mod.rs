@@ -50,7 +50,8 @@ async fn handle_progress(State(control): State<DepartureService>) -> ApiResult<L
     Ok(Json(control.report_progress().await?))
 }
 
-/// Starts leaving the consortium. Idempotent.
+/// Starts this hub's permanent departure from the consortium at an operator's request, and reports the progress.
+/// Idempotent: once leaving has begun, a repeated request only gets the progress report.
 async fn handle_leave(
     State(control): State<DepartureService>,
     caller: Caller,
@@ -58,6 +59,7 @@ async fn handle_leave(
 ) -> ApiResult<LeavingResponse> {
     let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let uid = caller.uid.ok_or_else(|| ServiceError::usage_error("cannot determine the caller's user id"))?;
+
     if control.log.leaving.is_requested() {
         return Ok(Json(control.report_progress().await?));
     }
@@ -69,10 +71,13 @@ async fn handle_leave(
             ServiceError::usage_error(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into()
         );
     }
+
+    // Finish all checks before changing anything. Legal holds name copies that must be kept for legal reasons.
     control.check_can_leave()?;
     let reason = validate_operator_reason(request.reason)?;
     let holds = control.validate_legal_holds(request.holds)?;
 
+    // Record who decided, when and why.
     let order = OperatorDecision { uid, at: control.log.now(), reason };
     control.begin_leaving(order, holds)?;
     Ok(Json(control.report_progress().await?))
@@ -124,13 +129,17 @@ impl DepartureService {
         checked.collect()
     }
 
-    /// Reports the progress of leaving, and how much data of other hubs is still stored.
+    /// Reports how far this hub has come in leaving the consortium: how much data of other hubs it still stores,
+    /// what it keeps for legal reasons, and whether its log is closed. It also works before anyone has decided to
+    /// leave.
     pub async fn report_progress(&self) -> Result<LeavingResponse, ServiceError> {
+        // Count the other hubs' data on another thread, because the store blocks.
         let control = self.clone();
         let held =
             run_blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
                 .await?;
 
+        // Name each hub by its domain, or by its id if the member list lacks it.
         let roster = self.log.membership.snapshot().roster.clone();
         let mut objects = Vec::new();
         for (id, count) in &held.objects {
@@ -138,7 +147,7 @@ impl DepartureService {
             objects.push(HubObjectCount { hub, objects: *count });
         }
 
-        // Legal holds and a closing leaf exist only once an operator has decided to leave.
+        // Copies kept for legal reasons, and the log's final entry, exist only once an operator has decided to leave.
         let leaving = self.log.leaving.leave_decision();
         let (holds, closing_leaf) = match &leaving {
             Some(decision) => (list_retained_objects(decision), find_signed_close_leaf(&self.lifecycle)?),

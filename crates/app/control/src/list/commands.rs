@@ -52,10 +52,13 @@ pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) ->
     output.print_success(&page, |page| render_page(page, arguments))
 }
 
-/// Prints the newest objects, and then each change as it happens, until the output is closed.
+/// Prints the newest objects, and then each change as it happens, like `tail -f`. It polls the hub with a cursor
+/// (`after`), the position reached in the hub's list of changes. Runs until the output is closed or a request
+/// fails.
 fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     let (mut objects, mut after) = find_starting_point(client, arguments)?;
     let mut lines = if output.json { String::new() } else { render_heading() };
+
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
     let mut wait_s = 0;
     loop {
@@ -63,6 +66,7 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
         let page: ListResponse = client.get_with_query(ROUTE, query)?;
         objects.extend(page.objects);
 
+        // In the first round, this also covers the objects from the starting point.
         for object in objects.drain(..) {
             lines += &format_line(&object, output)?;
         }

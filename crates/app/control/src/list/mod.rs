@@ -147,9 +147,9 @@ impl ObjectListService {
         Ok(ListResponse { objects, next, latest: self.catalog.encode_cursor(head)? })
     }
 
-    /// Appends the stored objects among `changes` that pass the filter, and strikes them off the `candidates`.
-    ///
-    /// Once `objects` is full, returns the cursor at which to continue.
+    /// Fills a page of the object list from a batch of the hub's change history, appending to `objects` each stored
+    /// object that passes `filter`. If `candidates` is given, only those ids qualify, and each is struck off once
+    /// listed. Returns the cursor at which the next page starts, or `None` if the batch ran out first.
     fn fill_page(
         &self,
         filter: &ObjectListFilter,
@@ -162,6 +162,8 @@ impl ObjectListService {
             if candidates.as_ref().is_some_and(|candidates| !candidates.contains(uuid)) {
                 continue;
             }
+
+            // Skip what the filter rejects, and what a later change has superseded.
             let Some(object) = self.describe_change(filter, change)? else { continue };
 
             // The first object that does not fit is where the next response begins.
@@ -193,13 +195,14 @@ impl ObjectListService {
         Ok(ListResponse { objects, next: more.then(|| latest.clone()), latest })
     }
 
-    /// Converts a change in the catalog to a list entry. Returns `None` if the filter rejects the change, or a
-    /// later change supersedes it.
+    /// Converts one change in the hub's history, such as an object being stored or erased, to an entry of `cresset
+    /// list`. Returns `None` if the user's filter rejects the change, or a later change supersedes it.
     fn describe_change(
         &self,
         filter: &ObjectListFilter,
         change: &Change,
     ) -> Result<Option<ListedObject>, ServiceError> {
+        // Begin with the filters that need only the record at hand. `tlp` is the object's sharing label.
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
         if !filter.matches_time_origin_and_format(record, &self.catalog) {
@@ -212,6 +215,7 @@ impl ObjectListService {
             return Ok(None);
         }
 
+        // The tag filter comes last, because it needs the object's summary from the store.
         let Some(change_kind) = self.classify_if_current(change)? else { return Ok(None) };
         let summary = if is_stored { self.catalog.summary(record)? } else { None };
 
@@ -254,7 +258,8 @@ impl ObjectListService {
         Ok(summary.more_tags && self.is_indexed_under(record, wanted)?)
     }
 
-    /// Builds the list entry for a change. `summary` is `None` if the object is removed or cannot be read.
+    /// Builds the entry that `cresset list` shows for one change to an object. `summary` supplies the title, tags
+    /// and source. It is `None` if the object is removed or cannot be read, and those fields then stay empty.
     fn build_entry(
         &self,
         change: &Change,
@@ -263,6 +268,8 @@ impl ObjectListService {
         summary: Option<CatalogSummary>,
     ) -> Result<ListedObject, ServiceError> {
         let record = &change.record;
+
+        // Look up the publishing hub in the member list, for its country and domain.
         let snapshot = self.membership.snapshot();
         let origin = snapshot.roster.hub(&record.origin);
 
@@ -272,6 +279,8 @@ impl ObjectListService {
             cursor: self.catalog.encode_cursor(change.cursor)?,
             uuid: record.object.uuid.hyphenated(),
             version: record.object.version.0,
+
+            // What this hub only republished from another consortium is not its own.
             own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
             country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
             domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
@@ -287,7 +296,7 @@ impl ObjectListService {
             title: None,
         };
 
-        // The remaining fields come from the object's content.
+        // The remaining fields come from the content. Only tags on the object as a whole (its container) are listed.
         if let Some(summary) = summary {
             entry.tags = summary.tags.iter().filter(|tag| tag.on_container).map(|tag| tag.name.clone()).collect();
             entry.exercise = summary.classes.iter().any(|class| class.exercise);

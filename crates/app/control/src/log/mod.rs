@@ -107,9 +107,13 @@ async fn handle_proof(
 }
 
 impl LogQueryService {
-    /// Reads up to `limit` leaves of a log, starting at `from`. Without `from`, reads the last ones.
+    /// Reads a page of a hub's append-only log for display: up to `limit` entries (leaves) starting at index
+    /// `from`, or the last ones without `from`. Also returns the log's size, its root hash and its latest signed
+    /// state. A range past the end is shortened, and is no error.
     pub fn read_entries(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogEntriesResponse, ServiceError> {
         let record = self.store.logs.log(log)?;
+
+        // The log is a Merkle tree. Its frontier, the right-hand edge, gives the size and the root.
         let frontier = self.store.logs.frontier(log)?;
 
         // Clamp the requested range to the page limit and to the end of the log.

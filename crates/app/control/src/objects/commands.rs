@@ -30,8 +30,9 @@ pub struct ShowArguments {
     pub(crate) convert_to: Option<String>,
 }
 
-/// Prints an object, and writes its proof, content or conversion if asked. The exit code reports a failed inclusion
-/// check.
+/// Runs `cresset show`: fetches an object from the hub and prints it. If asked, also writes its content or the
+/// proof that it is in its publisher's log, or converts it to another format. The exit code is `Integrity` if the
+/// check of that proof failed.
 pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
     let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
     let answer: ObjectResponse =
@@ -41,10 +42,11 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
         write_proof(client, &answer, file)?;
     }
 
-    // A leaf that is not signed yet has no inclusion proof, which is no sign of damage.
+    // A log entry that is not signed yet (`Pending`) has no proof, which is no sign of damage.
     let is_intact = answer.included || answer.anchoring.level == AnchoringLevel::Pending;
     let exit_code = if is_intact { ExitCode::Ok } else { ExitCode::Integrity };
 
+    // A conversion takes the place of the usual output.
     if let Some(format) = &arguments.convert_to {
         let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
         write_conversion(&conversion, arguments.out.as_deref(), output)?;

@@ -84,7 +84,8 @@ impl ObjectQueryService {
         }
     }
 
-    /// Opens a stored object, and returns its content with the evidence of where it came from.
+    /// Decrypts a stored object for `cresset show`. Returns its content with the evidence of where it came from:
+    /// whether it is provably in its publisher's log, and which Member States have confirmed that log entry.
     fn describe_object(&self, record: &ObjectRecord) -> Result<ObjectResponse, ServiceError> {
         // An object is stored as separately labelled units. Rebuild the document in its own format from them.
         let view =
@@ -93,6 +94,7 @@ impl ObjectQueryService {
         let native = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label_unit(position, &unit)).collect();
 
+        // Inputs are the objects from which this one was derived.
         let inputs = self.catalog.load_inputs(record.origin, &record.object)?.into_iter();
         let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
         let snapshot = self.log.membership.snapshot();
@@ -103,12 +105,16 @@ impl ObjectQueryService {
             native,
             anchoring: self.logs.find_witnessing_states(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
+
+            // For our own object, name the recipients that have yet to acknowledge delivery.
             queued: if record.origin == self.log.me {
                 self.publisher.find_unacknowledged_recipients(&record.object.uuid)?
             } else {
                 Vec::new()
             },
             derived_from: inputs.collect(),
+
+            // Set if the object came from another consortium.
             transferred: self.catalog.find_transfer_origin(&snapshot.roster, &record.origin, view.share())?,
         })
     }

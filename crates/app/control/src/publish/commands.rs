@@ -265,8 +265,9 @@ struct BatchSender<'a> {
 }
 
 impl BatchSender<'_> {
-    /// Sends the batches in order, and adds each response to `report`. A file that the hub rejects is skipped, unless all
-    /// files must be published together. Any other error ends the sending.
+    /// Sends the files of `cresset publish` to the hub, and adds each response to `report`. Each batch is a range
+    /// of file indices that goes in one request, in order. A file that the hub rejects is skipped, unless all files
+    /// must be published together. Any other error ends the sending.
     fn send_batches(
         &self,
         mut batches: Vec<Range<usize>>,
@@ -282,11 +283,15 @@ impl BatchSender<'_> {
         while let Some(batch) = batches.pop() {
             match self.send(batch.clone(), self.arguments.dry_run) {
                 Ok(answer) => report.add_batch(answer, self, batch),
+
+                // Skipping a file would not help: there is no other, or the files are not to blame.
                 Err(error) if is_only_file || !self.is_fault_of_a_file(&error) => return Err(error),
+
+                // The rejected file is found. Report it and carry on.
                 Err(error) if batch.len() == 1 => {
                     report.files.push(FileOutcome::from_error(&self.attribute_error_to_file(batch.start, error)))
                 }
-                // Bisect to find the rejected files, and publish the others.
+                // Some file in the batch is bad. Retry each half, the first half first, to publish the others.
                 Err(_) => {
                     let middle = batch.start + batch.len() / 2;
                     batches.extend([middle..batch.end, batch.start..middle]);

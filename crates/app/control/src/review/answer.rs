@@ -24,6 +24,8 @@ impl ReviewService {
         caller: Caller,
         request: ReviewAnswerRequest,
     ) -> Result<AnsweredCase, ServiceError> {
+        // Validate the answer, such as a label to use in place of an unreadable one, and check that it fits the
+        // case.
         let uid = caller.require_uid()?;
         let reason = validate_operator_reason(request.reason.clone())?;
         let options = parse_intake_options(request.label.as_deref(), request.distribution.as_deref())?;
@@ -37,12 +39,16 @@ impl ReviewService {
         let format = self.publisher.find_format(own.order.media_type.as_deref());
         let (applied, markings) = self.apply_answer(format, own, native, answer.as_ref())?;
         let AppliedAnswer { corrected, version, remembered } = applied;
+
+        // Tell the reviewer what to correct in the system from which the document came.
         let at_the_source = describe_source_corrections(corrected.at_the_source, options);
 
-        // The answer has already applied the label.
+        // Prepare it for publishing like any incoming document, except that the answer has already applied the label.
         let without_label = IntakeOptions { label: None, ..options };
         let (native, parameters) =
             self.publisher.run_intake(corrected.native, without_label, caller.uid, own.order.clone()).await?;
+
+        // Some answers are stored, to apply when the same object is published again.
         let remember_answers = || match &remembered {
             Some((_, new_answers)) => new_answers.save(&self.store, &own.uuid),
             None => Ok(()),
@@ -83,6 +89,7 @@ impl ReviewService {
         };
         self.record_review_action(uid, reason, &describe_answer(&request), &case);
 
+        // The answer may also settle other objects that were waiting on the same markings.
         self.release_waiting_objects(markings, own).await?;
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }
@@ -152,7 +159,10 @@ fn describe_source_corrections(correction: String, options: IntakeOptions) -> St
     corrections.join(" and ")
 }
 
-/// Adds all manual overrides to the release record: those of this answer and those of the original publish.
+/// Notes in `parameters` what people changed by hand in a reviewed document, so that an auditor sees it in the
+/// release record. An override is, for example, a sharing label that a person chose in place of the document's own.
+/// Merges the overrides of the reviewer's answer (`options`, `request`) with those of the original publish
+/// (`case`).
 fn add_overrides(
     format: &dyn Format,
     mut parameters: PublishParameters,
@@ -162,6 +172,7 @@ fn add_overrides(
     request: &ReviewAnswerRequest,
     user: u32,
 ) -> Result<PublishParameters, ServiceError> {
+    // Overrides are filed under the version with which the document `native` will be published.
     let version = choose_version(format, native, min_version)?;
 
     // Where both override the same thing, this answer wins.
@@ -170,6 +181,8 @@ fn add_overrides(
     let current = amended.overrides.unwrap_or_default();
     let label = options.label.or(original.label);
     let distribution = current.distribution.or(original.distribution);
+
+    // Nothing was overridden, and no warning was dismissed as a false alarm.
     if label.is_none() && distribution.is_none() && !request.false_alarm {
         return Ok(parameters);
     }

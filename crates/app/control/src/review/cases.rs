@@ -178,8 +178,11 @@ impl ReviewService {
         Ok(sightings::add(&self.store, &reported).map(drop)?)
     }
 
-    /// Checks that a reviewer may release the object. Conflicts with other objects cannot be overridden.
+    /// Checks that a reviewer may accept another hub's object that was stopped on arrival. Time has passed since
+    /// then, so the checks are repeated. A reviewer cannot override a conflict with another object, the current
+    /// policy or a format fault; each error says what to do instead.
     fn ensure_releasable(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+        // A reason that has its own remedy cannot be settled by approval.
         if let Some(remedy) = case.reason.remedy() {
             return Err(ServiceError::usage_error(format!(
                 "`{}` cannot be released: {}",
@@ -206,6 +209,7 @@ impl ReviewService {
                 .with_hint("`cresset review drop` removes it"));
         }
 
+        // Finally, this version of the software must understand the content.
         if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
             return Err(ServiceError::usage_error(fault).with_hint("upgrade Cresset on this hub first"));
         }

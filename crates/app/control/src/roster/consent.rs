@@ -32,9 +32,9 @@ pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/roster/consent", post(handle_consent)).with_state(logs)
 }
 
-/// Records an operator's approval of a proposed roster (the list of member hubs) that lacks the old quorum of
-/// signatures. Once two operators have approved, appends this hub's consent to its log, and returns the proof of
-/// that. Idempotent.
+/// Handles an operator's approval of an emergency roster (member list). Normally a quorum of officers signs each
+/// roster; if too few are left, the hubs must consent instead. Once two operators have approved, appends this hub's
+/// consent to its log and returns the proof of that. Idempotent.
 async fn handle_consent(
     State(logs): State<LogQueryService>,
     caller: Caller,
@@ -44,6 +44,8 @@ async fn handle_consent(
     let log = &logs.log;
     let body = read_body_within_limit(body, ROSTER_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
+
+    // The upload must match the digest that the operator gave. From here on, `successor` identifies the roster.
     let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
 
     // Count this operator's approval, and keep a record of who gave it.
@@ -58,6 +60,7 @@ async fn handle_consent(
         return Ok(Json(answer));
     }
 
+    // Both have approved. Log the consent, so that others can verify it.
     let local = log.clone();
     let index = run_blocking(move || append_consent_leaf(&local, successor)).await?;
 

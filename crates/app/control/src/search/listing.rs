@@ -64,8 +64,9 @@ struct ListingVerdict {
 }
 
 impl BlockListExplainer {
-    /// Explains, for each value and each report of it, whether it is in an account's block lists. Blocks the
-    /// thread.
+    /// Answers "why is this address blocked, or why not?". For each value in the request, finds the reports that
+    /// mention it, and says for each whether it puts the value in an account's block lists (the lists that
+    /// firewalls download). Blocks the thread.
     pub fn explain(&self, request: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
         if request.min_score > SCORE_MAX {
             return Err(ServiceError::usage_error(format!("a score is a number from 0 to {SCORE_MAX}")));
@@ -77,10 +78,12 @@ impl BlockListExplainer {
             Some(name) => find_account_principal(&self.context, name)?,
             None => internal_principal("search --explain", system),
         };
+
+        // Find the objects that contain the values. The guard is the allowlist of known harmless values.
         let found = self.search.search(ValueSearchRequest { values: request.values, limit: request.limit })?.values;
         let guard = self.context.publisher.benign().current_guard();
 
-        // Read with the same permissions as the account's block lists.
+        // Read with the same permissions as the account's block lists, which go to machines and carry no labels.
         let request_lifetime = Arc::new(());
         let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
         let reader = self.context.access.reader(principal, output, Arc::downgrade(&request_lifetime));
@@ -122,7 +125,9 @@ impl BlockListExplainer {
         Ok(())
     }
 
-    /// Adds a verdict on each of one object's indicators that match the explained value.
+    /// Adds one object's part to the explanation of why a value is, or is not, in the block lists. Each matching
+    /// indicator (reported sign of an attack) gets a verdict, up to a limit, attributed to `country` and `uuid`.
+    /// Also sets `explanation.listed` if one of them blocks the whole value.
     fn add_verdicts(
         &self,
         explanation: &mut BlockListExplanation,
@@ -131,6 +136,8 @@ impl BlockListExplainer {
         country: &str,
         uuid: &str,
     ) -> Result<(), ServiceError> {
+        // Parse the value twice: as a search term to find matches, and exactly, to see whether a match covers all
+        // of it.
         let sought = SearchValue::read(&explanation.value);
         let exact_value = parse_value(&explanation.value).ok();
 
@@ -138,6 +145,7 @@ impl BlockListExplainer {
         for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
             let ListingVerdict { listed, score, reason } =
                 self.decide_block_list_verdict(assessor, object, &value, indicator)?;
+
             // A listed part of the value, such as one address of a network, does not list all of it.
             explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| entry_covers_value(&value, exact));
 
@@ -178,9 +186,12 @@ impl BlockListExplainer {
         let uuid = indicator.uuid;
         let tlp = indicator.marking.tlp;
         let pap = indicator.marking.pap;
+
+        // Ask whether the indicator itself is good enough to block on. A batch of one yields one decision.
         let decision = assessor.assess_indicators(Some(&object.handle), &[indicator])?.pop();
         let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
 
+        // The score is shown only if the account gets this indicator.
         let is_served = object.served.contains(&uuid);
         let score = if is_served { Some(decision.score) } else { None };
         if !decision.is_fit_for_detection() {

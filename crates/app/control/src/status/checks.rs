@@ -80,8 +80,10 @@ fn describe_failed_dial(peer: &PeerResponse) -> Option<String> {
     Some(format!("{}, last tried {}: {}", dial.address, format_utc_time(dial.time), dial.failure.as_ref()?))
 }
 
-/// Compares the clocks. One is called wrong only if a majority of the hubs agree on another time.
+/// Health check that compares this hub's clock with those of the connected hubs. A difference alone does not show
+/// which side is wrong, so a clock is called wrong only if a majority of the hubs agree on another time.
 pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
+    // Estimate how far each peer's clock is from ours, and describe those outside the tolerance.
     let connected = Vec::from_iter(peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected));
     let mut offsets = Vec::new();
     let mut deviations = Vec::new();
@@ -103,7 +105,7 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
         );
     }
 
-    // This hub votes too. Offsets are measured from its clock, so its own is 0.
+    // The clocks disagree, so take a vote. This hub votes too, with an offset of 0 from itself.
     offsets.push(0);
     let voters = connected.len() + 1;
     find_wrong_clock(&offsets, voters, &deviations.join(", "))

@@ -98,13 +98,16 @@ pub struct HubMetricsSnapshot {
 }
 
 impl StatusService {
-    /// Collects the current metrics.
+    /// Takes a snapshot of the figures that a monitoring system collects from this hub: log sizes, the state of the
+    /// other hubs, queue lengths and expiry times. It never fails. A leaf is one log entry, and a head is a log's
+    /// latest signed state.
     pub fn collect_metrics(&self) -> HubMetricsSnapshot {
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
         let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
         let snapshot = self.log.membership.snapshot();
 
+        // For each other hub: whether it is connected, and the size and state of our copy (mirror) of its log.
         let mut peers = Vec::new();
         let mut statuses = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
@@ -119,12 +122,15 @@ impl StatusService {
 
         // A figure that cannot be read counts as 0, so that a failing store does not hide the other metrics.
         HubMetricsSnapshot {
+            // The logs, and how far they are signed and copied.
             leaves: self.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
             peers,
             log_statuses: statuses,
+
+            // Traffic and storage.
             writer_outstanding: writer.outstanding as u64,
             outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
@@ -135,16 +141,22 @@ impl StatusService {
             envelope_bytes: self.store.envelopes.bytes(),
             json_parsed_bytes: cresset_interop::json::bytes_parsed(),
             not_taken: self.ingest.not_accepted.counts_by_code(),
+
+            // Work that waits for a person or a deadline.
             review: cresset_hub::review::count_backlog(&self.review).unwrap_or_default(),
             holds: self.store.queues.count(Queue::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
             blocklist_waiting: self.block_lists.waiting_sources().iter().map(|source| source.waiting as u64).sum(),
             withdrawals: self.withdrawals.count_backlog().unwrap_or_default(),
             refused: replication.refused,
+
+            // The health of the stored data.
             disk_trouble: self.disk.disk_problem_label(),
             extract_lag: self.catalog.extract_lag().unwrap_or_default(),
             unreadable: self.disk.count_unreadable(),
             attachments: self.disk.attachments.collect_metrics(),
             gaps: self.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
+
+            // Membership, and what is due to expire.
             certificate_expires: certificate::expiry_time(&self.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
@@ -154,6 +166,8 @@ impl StatusService {
                 .into_iter()
                 .map(|deadline| (deadline.urgency_level(self.log.now()), deadline))
                 .collect(),
+
+            // Background jobs and outside systems.
             last_backup: backup::last_backup_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),

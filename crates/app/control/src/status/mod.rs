@@ -128,7 +128,8 @@ impl StatusService {
         PeersResponse { peers, clock_warning }
     }
 
-    /// Describes another hub: how far its log is mirrored here, and how this hub reaches it.
+    /// Builds the row of `cresset peers` for another hub: its standing as a member, how this hub reaches it, and
+    /// how current our copy (mirror) of its log is.
     fn describe_peer(
         &self,
         snapshot: &MembershipSnapshot,
@@ -136,7 +137,10 @@ impl StatusService {
         connection: PeerConnectionState,
     ) -> PeerResponse {
         let MirrorProgress { mirrored, lag, head_time, log_status } = self.compute_mirror_progress(hub);
+
+        // Our last attempt to connect, which says why it failed if it did.
         let dial = self.sync.network.last_dial(&hub.id);
+
         // A session that is not direct is carried by a third hub.
         let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
 
@@ -150,6 +154,8 @@ impl StatusService {
             lag,
             head_time: head_time.map(|time| time.0),
             log: log_status,
+
+            // `pq` stands for post-quantum cryptography.
             pq: hub.pq.into(),
             wire_version: self.sync.network.wire_version(&hub.id),
             last_dial: dial.map(|dial| LastDial { address: dial.address, time: dial.time.0, failure: dial.failure }),
@@ -186,7 +192,8 @@ impl StatusService {
         Ok(waiting.collect())
     }
 
-    /// Collects this hub's status from all of its services: membership, log, queues and warnings.
+    /// Builds the answer to `cresset status`, an operator's overview of the running hub. Asks each service for its
+    /// part: membership, the hub's own log, stored objects, work that waits, and warnings.
     pub async fn collect_status(&self) -> Result<StatusResponse, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
@@ -211,6 +218,9 @@ impl StatusService {
         let queued = self.list_queued_objects()?;
         let missed = self.missed.report();
         let deadlines = self.collect_deadlines();
+
+        // Some sharing groups require their members to keep their keys on a token, such as a hardware security
+        // module.
         let token_only_groups =
             snapshot.groups.values().filter(|group| group.demand == Some(CustodyRequirement::OnToken));
 
@@ -223,29 +233,40 @@ impl StatusService {
             roster_expires: snapshot.roster.body().expires.0,
             wire_version: self.wire_versions(),
             deferred,
+
+            // This hub's own log. `gate` says whether the hub may sign it at present.
             origin: self.log.origin.to_string(),
             size: self.store.logs.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
             gate: cresset_hub::log::status::current_signing_status(&self.log),
             backed_up: opening_backup::backed_up_size(&self.log)?.0,
             peers,
+
+            // Stored data, and what is damaged or not yet indexed.
             objects,
             lower_bounds: find_counts_at_limit(counts),
             unreadable_objects: self.disk.count_unreadable().objects,
             unreadable_documents: self.disk.count_unreadable().documents,
             extract_lag: self.catalog.extract_lag()?,
             missing_attachments: self.disk.attachments.missing_file_count(),
+
+            // What has yet to be fetched from, or delivered to, other hubs.
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
             outbox,
+
+            // What waits for a person or a timer, and what was refused on arrival.
             review: reviews.received + reviews.own,
             review_overdue: reviews.overdue,
             holds,
             contributions: (self.contributions.list_submitted()?.len() + self.submissions.list_pending()?.len()) as u64,
             not_taken: self.reviews.count_not_admitted(),
+
+            // Where the post-quantum keys are kept, and the sharing groups.
             pq: self.lifecycle.keys.pq_custody().into(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
             groups_refusing_software_keys: token_only_groups.map(|group| group.name.clone()).collect(),
+
             targets: self.targets.list_statuses(),
             warnings: self.collect_all_warnings(now, &deadlines, &queued, missed.as_deref()),
             missed: missed.unwrap_or_default(),
@@ -257,7 +278,9 @@ impl StatusService {
         })
     }
 
-    /// All warnings, most severe first.
+    /// Lists all warnings for `cresset status`, most severe first. It adds those that only operators get to the
+    /// general ones. The caller passes what it has already loaded: upcoming `deadlines`, objects `queued` for other
+    /// hubs, and the updates that other hubs have `missed`.
     fn collect_all_warnings(
         &self,
         now: UnixSeconds,
@@ -265,6 +288,7 @@ impl StatusService {
         queued: &[QueuedObjects],
         missed: Result<&[MissedUpdates], &ServiceError>,
     ) -> Vec<String> {
+        // Check the connections to the other hubs, and the deliveries that wait for them.
         let peers = self.list_peers();
         let mut findings = checks::check_connections(&peers.peers);
         findings.extend(queued.iter().filter_map(checks::check_deliveries));
@@ -281,6 +305,7 @@ impl StatusService {
         operator_warnings.extend(self.block_lists.warnings());
         operator_warnings.extend(self.reviews.review_warning());
 
+        // Slot them in among the general warnings.
         self.collect_warnings(now, Some(operator_warnings))
     }
 
@@ -290,8 +315,9 @@ impl StatusService {
         self.collect_warnings(now, None)
     }
 
-    /// Collects the hub's warnings, most severe first. `operator_warnings` are placed among them; the console
-    /// passes `None`, which also omits problems of the token.
+    /// Collects the hub's warnings as sentences, most severe first. The order is simply that of the checks below.
+    /// `operator_warnings` are extra ones for the command line, and are placed among them. The web console passes
+    /// `None`, which also omits problems of the token (the device that holds the signing keys).
     fn collect_warnings(&self, now: UnixSeconds, operator_warnings: Option<Vec<String>>) -> Vec<String> {
         let snapshot = self.log.membership.snapshot();
 
@@ -315,7 +341,7 @@ impl StatusService {
             warnings.push(refusal.message);
         }
 
-        // Upkeep of rosters, certificates and contacts comes last.
+        // Upkeep of rosters (member lists), certificates and contacts comes last.
         warnings.extend(self.describe_roster_mismatches());
         warnings.extend(certificate::revocation_warnings(&self.lifecycle));
         warnings.extend(self.contacts.contacts_warning(now));

@@ -21,10 +21,13 @@ impl StatusService {
         self.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
     }
 
-    /// Warns if this hub or a peer is too old for the roster's wire version, or if received objects need a newer
-    /// program.
+    /// Returns a warning for each sign that some hub needs a software upgrade. The wire version is the version of
+    /// the protocol between hubs. The roster (the signed member list) sets its minimum, and a hub that does not
+    /// speak it is cut off.
     pub(crate) fn upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
+
+        // This hub is too old.
         if let Some(version) = self.log.membership.unsupported_wire_version() {
             warnings.push(format!(
                 "a newer roster raises the wire version to {version}, and this program speaks up to {}: hubs with that roster \
@@ -33,6 +36,7 @@ impl StatusService {
             ));
         }
 
+        // A peer is too old. One whose version is unknown gets no warning.
         let in_force = self.log.membership.snapshot().roster.body().versions.min;
         for (domain, version) in self.peer_versions() {
             if version.is_some_and(|version| version < in_force) {
@@ -41,6 +45,7 @@ impl StatusService {
             }
         }
 
+        // Objects have arrived that only a newer program can read.
         let deferred = self.count_deferred_objects();
         if deferred > 0 {
             warnings.push(format!(

@@ -156,7 +156,9 @@ fn merge_results(mut results: SubjectSearchResults, step: SubjectSearchResults) 
     }
 }
 
-/// Finds a value, prints the plan, and once the user confirms it, erases or corrects the value as `rest` says.
+/// Carries out a person's request to erase or correct a value about them, such as an e-mail address. Finds the
+/// value, prints what would change, and does it once the user confirms. `rest` says what becomes of each object
+/// that contains it: withdrawn whole, published again without it, or published with a replacement.
 fn erase_or_rectify(
     client: &ControlClient,
     change: &SubjectChangeArguments,
@@ -169,6 +171,7 @@ fn erase_or_rectify(
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
     print_plan(&found, rest, output);
 
+    // Besides shared objects, other stored items may hold the value. Ask first, unless `--yes` was given.
     let (objects, items) = select_targets(&found, rest);
     let has_work = !objects.is_empty() || !items.is_empty();
     if has_work && !change.yes && !ask_for_confirmation() {
@@ -176,6 +179,7 @@ fn erase_or_rectify(
         return Ok(ExitCode::Failure);
     }
 
+    // The work is split into several requests, each of which fills its targets into this template.
     let reason = change.reason.clone();
     let template =
         SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
@@ -224,7 +228,9 @@ fn has_unpublishable_object(found: &SubjectSearchResults, report: &ErasureReport
         || report.objects.iter().any(|object| object.obstacle.is_some())
 }
 
-/// Sends one request for all `items` and then one for each object, and joins their reports.
+/// Has the hub erase a person's data step by step, with a progress bar: one request for all `items` (stored data
+/// other than shared objects), then one for each of the `objects`. `template` holds the value and the reason.
+/// Returns the joined reports, and stops at the first error.
 fn send_erase_requests(
     client: &ControlClient,
     template: &SubjectEraseRequest,

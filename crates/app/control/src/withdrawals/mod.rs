@@ -126,15 +126,16 @@ pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
 }
 
 impl WithdrawalService {
-    /// Withdraws one of this hub's objects and records the operator, or in a dry run only reports what that would
-    /// affect.
+    /// Takes back an object that this hub published, so that all hubs stop serving it, and records which operator
+    /// did so. The request's class, such as `error` or `personal-data`, decides whether their copies are hidden or
+    /// destroyed. Returns the affected versions and hubs. A dry run only reports them.
     pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawResponse, ServiceError> {
         let uid = caller.require_uid()?;
         let uuid = parse_uuid(&request.object)?;
         let class = parse_class(&request.class).map_err(ServiceError::usage_error)?;
         let reason = validate_operator_reason(request.reason)?;
 
-        // List these first: they are withdrawn together with the object.
+        // List the objects that were made from this one first, because they are withdrawn together with it.
         let derived = self.withdrawals.derived_objects(&uuid)?;
 
         let outcome = if request.dry_run {
@@ -143,7 +144,7 @@ impl WithdrawalService {
             self.execute_withdrawal(uid, uuid, class, reason, request.now)?
         };
 
-        // An earlier withdrawal of the object may have set another class.
+        // Report the class that is in force. An earlier withdrawal of the object may have set another one.
         let effective_class = match self.withdrawals.latest_withdrawal_class(&uuid)? {
             Some(recorded) if !request.dry_run => recorded,
             _ => class,
@@ -319,13 +320,16 @@ impl WithdrawalService {
         })
     }
 
-    /// Lists each other hub that may hold a copy of a withdrawn object, with what it has reported about that copy.
+    /// Lists each other hub that may hold a copy of an object that this hub has withdrawn (taken back), with what
+    /// it has reported about that copy. An operator sees from this who has yet to hide or destroy it.
     fn list_hub_receipts(&self, withdrawal: &WithdrawalRecord) -> Vec<HubReceipt> {
         let snapshot = self.log.membership.snapshot();
         let peers = self.sync.network.peers();
 
         let mut hubs = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
+            // A hub that was no recipient may still have relayed an encrypted copy (view). Skip it if it may
+            // receive nothing, or if all copies went directly to others.
             let is_recipient = withdrawal.was_given_to(&hub.id);
             let may_hold_copy = is_recipient || snapshot.may_receive(&hub.id);
             if !may_hold_copy || withdrawal.views_for(&hub.id).is_empty() {

@@ -71,8 +71,10 @@ pub struct DailyCount {
 pub struct HubCountries(BTreeMap<HubId, String>);
 
 impl ActivitySnapshot {
-    /// Builds the snapshot from which reports are computed. It sorts the objects by arrival, groups those that
-    /// every filter treats alike into classes, and indexes their terms (topics, vulnerabilities and values).
+    /// Builds the in-memory snapshot, as of the time `at`, from which situation reports are computed. Sorts the
+    /// objects by arrival, groups those that every filter treats alike into classes, and indexes their terms
+    /// (topics, vulnerabilities and values). `sampling` says how thinly the values were sampled, and `checkpoint`
+    /// how far the hub's changes had been read.
     pub(super) fn build<'f>(
         objects: impl Iterator<Item = &'f Arc<ObjectStats>>,
         sampling: u32,
@@ -81,6 +83,8 @@ impl ActivitySnapshot {
     ) -> Self {
         let mut objects: Vec<Arc<ObjectStats>> = objects.cloned().collect();
         objects.sort_by_cached_key(|stats| stats.time);
+
+        // Work out how much each hub has shared, which needs the objects in arrival order.
         let participation = Participation::compute(&objects, sampling, at.0 / SECONDS_PER_DAY);
 
         let mut class_numbers = BTreeMap::new();
@@ -103,6 +107,7 @@ impl ActivitySnapshot {
                 continue;
             }
 
+            // Count the objects of each class by the days on which they were reported and arrived.
             let days = report_and_arrival_days(stats.reported, stats.time);
             *sizes.entry((days, class)).or_default() += 1;
             term_count += stats.terms.len();

@@ -49,16 +49,19 @@ pub(super) struct DailyTally {
 impl Tally for DailyTally {
     type Snapshot = DailySnapshot;
 
-    /// Recounts the objects that changed since the last update, and returns the new counts. Returns `None` if the
+    /// Brings the dashboard's per-day object counts up to date, and returns them. Only objects that changed since
+    /// the last update are recounted; the checkpoint marks how far the changes were read. Returns `None` if the
     /// reader was cancelled.
     fn update(&mut self, reader: &Reader<'_>, context: &GatewayContext) -> Result<Option<DailySnapshot>, ServiceError> {
-        // Take the checkpoint, so that a failure forces a full reread.
+        // Take the checkpoint out until the update succeeds, so that a failure forces a full reread.
         let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
+
+        // Only the last `HISTORY_DAYS` days are counted.
         let first_day = (context.hub.now().0 / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS);
         let since = UnixSeconds(first_day * SECONDS_PER_DAY);
         let formats = context.access.formats();
 
-        // Without a list of changes, count everything again.
+        // Without a list of changes, count everything again. The bulk pass returns what it must leave to the loop.
         let changed = match changed {
             Some(changed) => Vec::from_iter(changed),
             None => self.recount_in_bulk(reader, since, formats)?,
@@ -69,6 +72,8 @@ impl Tally for DailyTally {
             }
             self.recount_object(reader, uuid, since, formats)?;
         }
+
+        // A cancelled count may be incomplete, so it gets no checkpoint.
         if reader.is_cancelled() {
             return Ok(None);
         }

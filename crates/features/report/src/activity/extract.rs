@@ -92,11 +92,15 @@ impl Extract for ActivityExtract {
         category(media_type) == FormatCategory::Content
     }
 
-    /// Writes the rows from which an object is counted: its labels, dates, topics and indicators. Writes none for a
-    /// catalogue, or for an object that only refers to another.
+    /// Reduces an object to the few facts that statistics need, and writes them as `rows`: its labels, dates,
+    /// topics and indicators. Each row is tied to a unit (a separately labelled part), so that a reader counts only
+    /// what they may see. Writes none for a reference catalogue such as ATT&CK, or for an object that only refers
+    /// to another.
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ActivityRow>) {
         let schema = formats.schema(&view.share().media_type);
         let units = || view.units().iter().enumerate();
+
+        // The container is the unit with the title and other general fields.
         let Some((container_number, container)) = units().find(|(_, unit)| unit.kind == UnitKind::Container) else {
             return;
         };
@@ -105,7 +109,7 @@ impl Extract for ActivityExtract {
             return;
         }
         if is_catalogue(view.units()) {
-            // A reader who sees only some units decides anew.
+            // This verdict rests on all units, so it is made anew for a reader who sees only some.
             return rows.declare_dependencies(container_number, 0..view.units().len());
         }
 

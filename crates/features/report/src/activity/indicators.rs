@@ -94,8 +94,11 @@ impl Participation {
         let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();
 
         for stats in objects {
-            // The first object with a value gets the credit for it, even if that object is too old to be counted.
+            // Count the values, such as addresses, that no earlier object had. This comes before the skips below, so
+            // that a value from an old object is not credited as new to whoever repeats it.
             let first_reported = record_and_count_new_values(stats, &mut known_values);
+
+            // Skip an object outside the counted weeks, or whose hub is not known.
             let Some(week) = find_arrival_week(stats, today) else { continue };
             let Some(hub) = stats.source.hub else { continue };
 

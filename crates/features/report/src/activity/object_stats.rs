@@ -85,8 +85,10 @@ pub(super) enum SharingDelay {
 }
 
 impl ObjectStats {
-    /// Sums up the `rows` that were extracted from an object into its statistics. Returns `None` if the object only
-    /// refers to another, as an early warning does to its alert.
+    /// Sums up the facts (`rows`) that were extracted from one object into the compact statistics that reports keep
+    /// in memory. `lists` are the lists of likely false positives. Only one in 2^`sampling` of the object's values
+    /// is kept. Returns `None` if its format is unknown, or if it only refers to another object, as an early
+    /// warning does to its alert.
     pub(super) fn from_rows(
         arrival: &Arrival<'_>,
         rows: Vec<ActivityRow>,
@@ -94,6 +96,7 @@ impl ObjectStats {
         lists: &WarningLists,
         sampling: u32,
     ) -> Option<Self> {
+        // Find the sharing label and hub of the whole object, and the date that it reports for itself.
         let (label, hub) = arrival.label_and_hub(&rows)?;
         let (reported, dated_by) = find_report_time(&rows, arrival.time);
 
@@ -109,9 +112,11 @@ impl ObjectStats {
         };
         let delay = totals.compute_delay(arrival.time);
 
-        // A situation report quotes other objects, whose terms must not count twice.
+        // Terms are the topics and values that the object mentions. A situation report quotes other objects, whose
+        // terms must not count twice.
         let terms = if totals.is_report { Box::default() } else { sort_and_dedup(totals.terms) };
 
+        // Recipients and withdrawal are not in the rows, so those fields start empty.
         let mut stats = Self {
             uuid: arrival.uuid,
             stamp: arrival.stamp,

@@ -33,7 +33,8 @@ impl Postings {
         let mut candidates = Vec::new();
         let mut indexed = Vec::new();
 
-        // To bound memory, each pass sorts only a share of the keys.
+        // To bound memory, each pass sorts only the terms whose hash leaves one remainder. All mentions of a term
+        // therefore fall into the same pass.
         let passes = term_count.div_ceil(PASS_TERMS) as u64;
         for pass in 0..passes {
             candidates.clear();
@@ -43,7 +44,8 @@ impl Postings {
             }
             candidates.sort_unstable_by_key(sort_key);
 
-            // Sorting has put the postings of each term together. Keep only the terms that a report can use.
+            // Sorting has put the postings of each term together. Drop values, such as addresses, that only one hub
+            // mentions: reports look for those that hubs have in common.
             for group in group_by_key(&candidates).filter(|group| is_worth_indexing(group, &hub_of)) {
                 indexed.extend_from_slice(group);
             }

@@ -58,8 +58,9 @@ fn withdrawn_at(context: &GatewayContext, handle: &ObjectHandle) -> Result<Optio
 impl Tally for ActivityTally {
     type Snapshot = ActivitySnapshot;
 
-    /// Rereads the objects that changed since the last update, and builds a new snapshot. Returns `None` if the
-    /// last snapshot is still right, or the reader was cancelled.
+    /// Brings the statistics behind situation reports up to date, and returns a new snapshot of them. Only objects
+    /// that changed since the last update are reread; the checkpoint marks how far the changes were read. Returns
+    /// `None` if the last snapshot is still right, or the reader was cancelled.
     fn update(
         &mut self,
         reader: &Reader<'_>,
@@ -69,7 +70,8 @@ impl Tally for ActivityTally {
         let (last_checkpoint, last_day) = self.state.take().unzip();
         let (checkpoint, changed) = reader.find_changes_since(last_checkpoint.as_ref())?;
 
-        // Gather what is needed to count each object in this round.
+        // Gather what counting needs: the period, whether access rights may have changed (`has_new_basis`), and the
+        // lists of likely false positives.
         let now = context.hub.now();
         let today = now.0 / SECONDS_PER_DAY;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
@@ -84,7 +86,7 @@ impl Tally for ActivityTally {
             None => self.reread_in_bulk(&round)?,
         };
 
-        // Reread the changed objects, and those that an earlier round left unsettled.
+        // Reread the changed objects, and the unsettled ones, of which it was not yet known whether all hubs got them.
         changed.append(&mut self.unsettled);
         for uuid in changed {
             if reader.is_cancelled() {
@@ -93,6 +95,7 @@ impl Tally for ActivityTally {
             needs_snapshot |= self.reread_object(&round, uuid)?;
         }
 
+        // All was read, so the next update can continue from here.
         self.state = Some((checkpoint.clone(), today));
         if !needs_snapshot {
             return Ok(None);
@@ -177,7 +180,9 @@ impl ActivityTally {
         Ok(is_changed)
     }
 
-    /// Returns the statistics of an object's newest version, or `None` if it is hidden or outside the period.
+    /// Returns the statistics of an object's newest version, as far as the viewer may see it. `previous` is the
+    /// result of the last update, and is reused where possible. Returns `None` if the object is hidden from the
+    /// viewer or older than the counted period.
     fn read_current_stats(
         &mut self,
         round: &TallyUpdate<'_>,
@@ -186,13 +191,17 @@ impl ActivityTally {
     ) -> Result<Option<ObjectStats>, ServiceError> {
         let TallyUpdate { reader, context, .. } = round;
         let Some((handle, time)) = find_newest_version(reader, &uuid)? else { return Ok(None) };
+
+        // The grant says which parts of the object the viewer may see.
         let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
+
+        // For a withdrawn object, the time of its withdrawal decides whether it is recent.
         let withdrawn = withdrawn_at(context, &handle)?;
         if withdrawn.unwrap_or(time) < round.since {
             return Ok(None);
         }
 
-        // The extract is needed only if the version or the viewer's access has changed.
+        // Read the object's stored facts (its extract) only if the version or the viewer's access has changed.
         let stamp = (handle.object.version, grant.digest());
         let stats = match previous.filter(|stats| stats.stamp == stamp) {
             Some(unchanged) => Some(unchanged.clone()),

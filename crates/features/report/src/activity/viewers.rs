@@ -145,13 +145,17 @@ impl<T: Tally> ViewerTallies<T> {
         self.find_or_create_tally(principal).unwrap().tally.clone().lock_owned().await
     }
 
-    /// Looks up the principal's tally (the running counts of the objects that it may see) in a bounded cache, and
-    /// creates it if it is missing. Returns `None` if the cache is full and no tally can be evicted.
+    /// Returns the tally, the running counts of visible objects, for the viewer `principal`. Counting is costly, so
+    /// viewers with equal access share a tally, and only a few tallies are cached. Creates an empty one if it is
+    /// missing, and returns `None` if the cache is full and none can be evicted.
     fn find_or_create_tally(&self, principal: Principal) -> Option<Arc<ViewerTally<T>>> {
-        // Viewers that policy treats alike share a tally, unless their access depends on their own assets.
+        // The key is the viewer's rights, without any TLP:RED clearance. It includes the account only where access
+        // depends on who asks: for an outside organisation (constituent), or an account with its own assets.
         let client = Client { cleared: false, ..principal.client };
         let needs_own_tally = client.kind == ClientKind::Constituent || principal.assets.is_some();
         let key = (client.clone(), needs_own_tally.then_some(principal.account));
+
+        // A tally may serve several people, so it reads in the name of the console.
         let principal = Principal { account: AccountId::from_connector_name("console"), client, ..principal };
 
         // Take the cached tally out of the list, or make room for a new one.

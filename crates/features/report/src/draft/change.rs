@@ -136,10 +136,10 @@ impl EntryChange {
         self.state.is_none_or(|state| state == EntryState::Listed) && self.comment.as_deref().is_none_or(str::is_empty)
     }
 
-    /// Pins, drops, moves or comments on an entry of the draft. Fails if the draft would grow beyond its limits.
-    ///
-    /// `basis` is what the analyst sees of the entry, and `pins` are the pinned entries that the analyst sees, in
-    /// order.
+    /// Applies an analyst's edit to one item of the situation report: pinning, dropping, moving or commenting on
+    /// it. The draft stores one choice for each edited item. `basis` is what the analyst sees of the item, which
+    /// limits who may read their comment, and `pins` are the pinned items that they see, in order. Fails if the
+    /// draft has grown beyond its limits.
     pub(crate) fn apply(
         &self,
         draft: &mut Draft,
@@ -155,6 +155,7 @@ impl EntryChange {
         let mut new_index = if choice.state == EntryState::Pinned { old_index } else { None };
         self.update_choice(&mut choice, basis, draft.texts.label)?;
 
+        // A requested position counts only the pins that the analyst sees, so translate it to the full list.
         if let Some(position) = self.position {
             new_index = self.find_insertion_index(draft, pins, position);
         }

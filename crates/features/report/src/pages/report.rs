@@ -85,7 +85,9 @@ async fn handle_show(
     render_page(&reports, planner.is_some(), &viewer, form).await
 }
 
-/// Saves the form's changes to the draft, then downloads or shares the report if that button was pressed.
+/// Handles every button on the situation report's page. Saves the form's changes to the draft that all analysts
+/// share, then downloads or shares the report if that button was pressed. `planner` prepares a publication to other
+/// hubs; without one, sharing is not offered.
 async fn handle_submit(
     State(reports): Service,
     planner: Option<Planner>,
@@ -109,6 +111,8 @@ async fn handle_submit(
     {
         form.add_service_error("", error)?;
     }
+
+    // If the input was invalid or could not be saved, show it again with the error.
     if !form.is_valid() {
         return render_page(&reports, can_release, &viewer, form).await;
     }
@@ -123,7 +127,9 @@ async fn handle_submit(
     download_or_share(&reports, planner, &viewer, form, &request).await
 }
 
-/// Builds the report, and either returns it as a file or plans its release, as the form's button says.
+/// Builds the situation report, and does with it what the form's button says. A download returns it as an HTML
+/// file. Sharing sends nothing yet: it redirects to a release plan, where the operator sees which hub would get
+/// what, and confirms.
 async fn download_or_share(
     reports: &Arc<ReportService>,
     planner: Option<Planner>,
@@ -134,6 +140,7 @@ async fn download_or_share(
     let can_release = planner.is_some();
     let is_shared = form.has("action", "share");
 
+    // A download returns from here. Otherwise the result is the plan's address, or an error from either step.
     let plan_path = match reports.build_report(viewer.account.principal(), request, COUNT_WAIT).await {
         Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, viewer, report).await?,
         Ok(report) => {
@@ -176,7 +183,9 @@ async fn plan_release(
     viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
 }
 
-/// Renders the form, and the report for the period and audience that it selects.
+/// Renders the situation report's page: the editing form, and the report for the period and audience that the form
+/// selects. If the report cannot be built, the form is shown alone. `can_release` says whether sharing with other
+/// hubs is available.
 async fn render_page(
     reports: &Arc<ReportService>,
     can_release: bool,
@@ -187,6 +196,7 @@ async fn render_page(
     let request = editing::parse_request(&mut form);
     let has_form_errors = !form.is_valid();
 
+    // Build the report with the analysts' saved edits (the draft). `None` means no unsaved change to preview.
     match reports.compose_with_draft(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
         Ok(ComposedReport { report, draft, .. }) => {
             form = editing::fill_from_draft(form, &draft);

@@ -168,14 +168,16 @@ impl ExportCollector<'_, '_> {
         let file_number = self.next_file_number();
         let delivered = self.find_delivered_versions(uuid, &old)?;
 
-        // Compare what the receiver has with what it may have now.
+        // Compare what the receiver has with what it may have now. This yields the versions to take back, and an offer:
+        // the content that may be sent, if any.
         let examined = self.reader.assess_object(uuid, &delivered)?;
         let mut withdrawals = Vec::new();
         for &(version, class) in &examined.withdrawals {
             withdrawals.push(SentWithdrawal::new(version, class, file_number, self.now));
         }
 
-        // The receiver applies a file's withdrawals before its objects, so a file can carry only one state per object.
+        // The object is in this file already. The receiver applies a file's withdrawals before its objects, so a file
+        // can carry only one state per object, and any further change must wait.
         if old.file == Some(file_number) {
             return Ok(is_up_to_date(&old, examined.offer.as_ref(), &withdrawals));
         }
@@ -189,6 +191,7 @@ impl ExportCollector<'_, '_> {
             }
         }
 
+        // Content that does not fit is postponed to the next file.
         let has_room = match examined.offer {
             Some(offer) if entry.needs_view(&offer.disclosure) => self.send_or_postpone(uuid, &mut entry, offer)?,
             _ => true,
@@ -297,9 +300,11 @@ impl ExportCollector<'_, '_> {
         self.add_withdrawal(uuid, entry, withdrawal)
     }
 
-    /// Opens the receiver's view of an object and adds it to the file, with the proof that its origin has logged
-    /// it.
+    /// Adds one object to the file being prepared for another consortium, with the proof that its original
+    /// publisher has logged it. `offer` says which parts the receiver may have. The outcome is `Withheld` if
+    /// nothing may be sent after all, and `NotYet` if the object must be tried again later.
     fn add_object(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
+        // Decrypt the object and remove the other parts. `share` describes it, and `payload` is its content.
         let VerifiableView { share, mut payload, publication, .. } =
             match self.reader.decrypt_and_redact_offer(offer)? {
                 OpenOfferOutcome::View(view) => *view,
@@ -307,7 +312,7 @@ impl ExportCollector<'_, '_> {
                 OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
             };
 
-        // The proof needs a signed checkpoint that covers the origin's record, and there may be none yet.
+        // The proof needs the publisher's signature over that log entry (a checkpoint), and there may be none yet.
         let mut origin_proof = None;
         if let Some(published) = publication {
             origin_proof = self.checkpoints.prove_leaf(published.log, published.index, published.opening)?;
@@ -316,7 +321,7 @@ impl ExportCollector<'_, '_> {
             }
         }
 
-        // An older receiver cannot derive salts from a seed, so each one is written out.
+        // Each part is hashed with a salt. An older receiver cannot derive the salts from a seed, so write them out.
         if !self.allows_seed_trees {
             payload = match with_explicit_salts(payload, &share) {
                 Ok(explicit) => explicit.into_owned(),

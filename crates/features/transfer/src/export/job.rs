@@ -122,8 +122,11 @@ impl ExportJob {
         Ok(!ExportLedger::open(&self.context.storage, &key.receiver)?.load_entry(uuid)?.delivered.is_empty())
     }
 
-    /// Stores a resend request. Blocking.
+    /// Arranges to send the contents of transfer files again, from file number `from` onwards. Transfers are
+    /// one-way, so an operator asks for this when the receiver lacks files. Only stores the request; the background
+    /// job does the sending. Blocks the thread.
     pub(super) fn schedule_resend(&self, from: u64) -> Result<(), ServiceError> {
+        // The receiver's key identifies its ledger, the stored record of what it was sent.
         let key = self
             .config
             .validate_and_read_key(&self.earlier)
@@ -131,6 +134,7 @@ impl ExportJob {
         let mut memory = self.memory.lock();
         let mut ledger = ExportLedger::open(&self.context.storage, &key.receiver)?;
 
+        // Files are numbered from 1, and only one that was written can be resent.
         let last = ledger.state.number;
         if !(1..=last).contains(&from) {
             let files =
@@ -142,6 +146,7 @@ impl ExportJob {
             .with_hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
         }
 
+        // Store the request, clear the last complaint about an oversized object, and wake the job.
         ledger.state.schedule_resend(from);
         ledger.commit()?;
         memory.refused = None;
@@ -170,7 +175,9 @@ impl ExportJob {
         outcome
     }
 
-    /// Collects the pending objects and withdrawals, and writes at most one file. `permit` is held while objects
+    /// Runs one step of a one-way transfer to another consortium: collects the objects and withdrawals that the
+    /// receiver lacks, writes at most one numbered file, and says whether more work remains. `ledger` is the stored
+    /// record of what was sent, and `memory` is state that lasts until a restart. `permit` is held while objects
     /// are read.
     fn export_next_file<P>(
         &self,
@@ -182,19 +189,22 @@ impl ExportJob {
         let log = &*self.log;
         let access = &*self.context.access;
 
-        // Read the membership before the roster chain. If a new roster reinstates a hub in between, that hub's objects
-        // must not be sent before the roster is.
+        // Read the membership before the chain of rosters (signed member lists). If a new roster reinstates a hub in
+        // between, that hub's objects must not be sent before the roster is.
         let membership = log.membership.snapshot();
         let (chain, permissions) = self.load_permissions(key, &mut ledger.state)?;
         self.update_permission_status(&permissions, memory);
 
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
         directory.check_exists()?;
+
+        // Each file is recorded in this hub's log, so wait until the log can be used.
         if !self.is_log_ready(memory)? {
             return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
         }
 
-        // A restore may have rolled the ledger back, and a file number must never be used twice.
+        // A restore may have rolled the ledger back, and a file number must never be used twice. So after each start,
+        // first bring the ledger up to date from the log, one page for each step.
         if !memory.is_recovered {
             memory.is_recovered = recovery::replay_next_page(ledger, log, &directory)?;
             return Ok(StepProgress::More);
@@ -224,10 +234,12 @@ impl ExportJob {
             started: Instant::now(),
             gathered,
         };
+
+        // The first time after a start, scan all objects, because the settings may have changed.
         let gathered = collector.collect_next_file_contents(!memory.has_swept)?;
         drop(permit);
 
-        // Write the file, and only then commit its success to the ledger (the record of what was sent).
+        // Write the file, and only then commit its success to the ledger.
         let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
         let file =
             OutgoingFile { key, link: permissions.link, chain: &chain, directory: &directory, checkpoints, gathered };
@@ -274,8 +286,9 @@ impl ExportJob {
         Ok(true)
     }
 
-    /// Writes `file` if it has anything new, completes a resend, or is due as a heartbeat. `rosters` describes what the
-    /// receiver will have of the roster chain afterwards.
+    /// Writes the collected transfer `file` if it has anything new, completes a resend, or is due as a heartbeat
+    /// that shows the receiver that the link is alive. Otherwise drops it. `rosters` says which versions of our
+    /// member list the receiver will have afterwards, and `ledger` is the record of what was sent.
     fn write_if_needed(
         &self,
         mut file: OutgoingFile<'_>,
@@ -284,7 +297,10 @@ impl ExportJob {
         ledger: &mut ExportLedger,
         memory: &mut TransientExportState,
     ) -> Result<(), ConnectorFailure> {
+        // Notices are suspensions of hubs, and withdrawals that name their object only by digest.
         memory.notices.refresh(&self.log, &self.context.withdrawals, ledger)?;
+
+        // Remember an object that could not be sent, to tell the operator.
         if let Some(refused) = &file.gathered.refused {
             memory.refused = Some(Problem::hinted(refused, "the object's owner can publish it in smaller parts"));
         }
@@ -305,8 +321,10 @@ impl ExportJob {
         Ok(())
     }
 
-    /// Writes one file. The ledger is first committed as if the file had been written and lost. After any failure, the number is
-    /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits the success.
+    /// Logs, encrypts and writes the next numbered file for another consortium. The ledger (the record of what was
+    /// sent) is first committed as if the file had been written and lost. After any failure, the number is
+    /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits
+    /// the success.
     fn write_file(
         &self,
         file: OutgoingFile<'_>,
@@ -318,6 +336,8 @@ impl ExportJob {
         let number = ledger.state.number + 1;
         let time = self.log.now();
 
+        // Repeat earlier withdrawals, in case their file was lost. `fills` is the range of files whose resend this
+        // file completes.
         draft.repeat_withdrawals(ledger.select_withdrawals_to_repeat(time)?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.finalise_with_log_records(&header).map_err(Problem::new)?;
@@ -326,7 +346,8 @@ impl ExportJob {
         let partial = reserve_file(directory, number, bytes)?;
         let mut on_success = commit_as_lost(ledger, number)?;
 
-        // The file contains proofs that it was logged, so its records come first.
+        // The file contains proofs that it was logged, so log it first. If that fails, note the log's size, so that no
+        // retry adds more records until these are signed.
         let records = checkpoints.append_transfer_records(closed.records()).inspect_err(|_| {
             memory.unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
         })?;
@@ -337,6 +358,7 @@ impl ExportJob {
             },
         )?;
 
+        // The rename hands the file over, so this is the last moment to obey an operator's emergency stop.
         self.check_emergency_stop(number, objects)?;
         let length = partial.truncate_sync_and_rename().map_err(|error| directory.describe_write_error(&error))?;
 

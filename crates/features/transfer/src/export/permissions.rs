@@ -37,12 +37,15 @@ pub(super) struct PermissionInputs<'a> {
 }
 
 impl PermissionInputs<'_> {
-    /// Works out what a transfer may send now, from two settings: the receiver's entry in the roster, which sets
-    /// the boundary (the limit on what may cross), and the local account that reads the objects. If they have
-    /// become invalid, the last valid ones still let withdrawals be sent.
+    /// Works out what may now be sent to another consortium, from two settings: the receiver's entry in the roster
+    /// (our signed member list), which sets the boundary on what may cross, and the local account that reads the
+    /// objects. Valid settings are remembered in `state`, so that withdrawals can still be sent if they later
+    /// become invalid.
     pub(super) fn resolve_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
+
+        // The link is either a bridge to a partner, or an air gap to an isolated network.
         let link = PartnerLinkKind::for_hub(hub);
 
         // The stored boundary changes only while the roster's entry is valid.
@@ -53,10 +56,13 @@ impl PermissionInputs<'_> {
             }
             Err(problem) => (None, Some(problem)),
         };
+
+        // The entry has never been valid, so there is nothing to fall back on.
         let Some(boundary) = state.boundary else {
             return Err(roster_problem.unwrap_or_default());
         };
 
+        // Look up the account's access rights, and decide whether sending must pause.
         let (principal, account_problem) = self.resolve_principal(state)?;
         let problem = roster_problem.or(account_problem);
         let paused = self.find_pause_reason(partner.as_ref(), problem.as_ref());

@@ -20,9 +20,9 @@ use super::ledger::{ExportLedger, ExportState, UnrecordedPeriod};
 
 const PAGE: usize = 4_096;
 
-/// Rebuilds the ledger (the record of what was sent) from this hub's log, because a restore may have rolled it
-/// back. Each call replays one page of log entries, and returns whether the ledger has caught up. The start-up
-/// check must have passed.
+/// Rebuilds the ledger, the record of files sent to another consortium, from this hub's log. Restoring a backup
+/// rolls the ledger back, whereas the log is recovered from other hubs. Each call replays one page of log entries
+/// (leaves), and returns whether the ledger has caught up. The start-up check must have found the log up to date.
 pub(super) fn replay_next_page(
     ledger: &mut ExportLedger,
     local: &LocalLog,
@@ -32,6 +32,7 @@ pub(super) fn replay_next_page(
     let own_logs = list_own_logs(local);
     let first_log = own_logs.first().copied().unwrap_or(local.id);
 
+    // Continue where the last call stopped. A log that this store lacks counts as empty.
     let (log, from) = ledger.state.logged.unwrap_or((first_log, LeafIndex(0)));
     let leaves_read = match replay_leaves(ledger, local, &directory.receiver, &log, from) {
         Err(StoreError::UnknownLog { .. }) => 0,
@@ -48,6 +49,7 @@ pub(super) fn replay_next_page(
         Some((log, LeafIndex(from.0 + leaves_read as u64)))
     };
 
+    // Schedule a resend of the files that were written after the backup.
     if is_done {
         resend_unrecorded_files(&mut ledger.state, local, directory);
     }
@@ -81,8 +83,9 @@ fn resend_unrecorded_files(state: &mut ExportState, local: &LocalLog, directory:
     state.accounted = state.number;
 }
 
-/// Reads one page of `log`, and adds each transfer file for `receiver` that it records to the ledger of sent files.
-/// Returns how many leaves (log entries) were read.
+/// Reads one page of this hub's `log` from the index `from`, and adds each transfer file for `receiver` that it
+/// records to the ledger of sent files. After a restore from backup, this keeps a file number from being used
+/// twice. Returns how many leaves (log entries) were read; less than a page means the end of the log.
 fn replay_leaves(
     ledger: &mut ExportLedger,
     local: &LocalLog,
@@ -105,7 +108,7 @@ fn replay_leaves(
             continue;
         };
 
-        // Replay only this receiver's files that the ledger does not know.
+        // Skip other kinds of record, other receivers' files, and files up to `accounted`, which the ledger knows.
         let Some(share) = decode_transfer_share(opening) else { continue };
         if share.receiver == *receiver && share.number > ledger.state.accounted {
             replay_file(ledger, local, log, index, &share)?;

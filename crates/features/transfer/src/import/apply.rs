@@ -35,14 +35,17 @@ pub(super) struct Importer<'a> {
 }
 
 impl Importer<'_> {
-    /// Applies a file; after an error it must be kept for a retry. Its withdrawals are applied even if its objects fail.
+    /// Applies a verified file from a partner consortium: updates what is known of its members, carries out its
+    /// withdrawals and publishes its objects here. Files may arrive twice or out of order. Withdrawals are applied
+    /// even if the objects fail, and after an error the file must be kept for a retry.
     pub(super) fn apply_file(&self, mut file: Transfer) -> Result<(), ServiceError> {
         let mut state = self.store.load_state()?;
         let number = file.number;
         let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
         sender.domain.clone_from(&file.sender.domain);
 
-        // A hub that serves this partner again needs the files whose objects it has left out meanwhile.
+        // While another of our hubs was assigned to this partner, this one skipped its objects. If the assignment has
+        // come back, those files count as missing.
         if !self.agreement.is_replaced
             && let Some(first) = sender.left_out_from.take()
         {
@@ -57,6 +60,9 @@ impl Importer<'_> {
         // Even a duplicate can bring rosters and suspensions. A new file is stored as missing until its items are
         // applied, so that a crash leaves a gap for a resend to fill.
         self.update_member_exclusions(&file)?;
+
+        // With the state, store the partner's member lists (`chain`) and the latest signed states of its logs
+        // (`heads`).
         changes.chain = file.chain_changed.then_some(&file.chain);
         changes.heads = Some(&file.heads);
         self.store.save_state_and_changes(&state, changes)?;
@@ -225,13 +231,15 @@ impl Importer<'_> {
         outcome
     }
 
-    /// Publishes a file's objects at this hub, and counts them in `state`. Fails, so that the file is retried, if
-    /// the sender is suspended or an object cannot be imported yet.
+    /// Takes the objects out of a partner consortium's file, publishes them at this hub, and counts them in
+    /// `state`. Fails, so that the file is retried, if the sending hub is suspended or an object cannot be imported
+    /// yet.
     fn publish_objects(&self, file: &mut Transfer, state: &mut PartnerImportState) -> Result<(), ServiceError> {
         let objects = std::mem::take(&mut file.objects);
         if objects.is_empty() {
             return Ok(());
         }
+
         if let Some(suspension) = self.store.load_members()?.exclusion_reason(&file.sender.hub, self.hub.now()) {
             return Err(ServiceError::retryable_error(suspension).with_hint(
                 "the file's objects are imported when the suspension ends; delete the file to prevent that",
@@ -244,19 +252,24 @@ impl Importer<'_> {
             None => None,
         };
 
-        // Other hubs need the partner's rosters to verify where the objects come from.
+        // Our other hubs need the partner's rosters (signed member lists) to verify where the objects come from, unless
+        // all the objects are barred anyway.
         if objects.iter().any(|object| object.barred.is_none()) {
             self.imports.publish_partner_rosters(&file.chain)?;
         }
 
         let source =
             ImportSource { partner: &self.agreement.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
+
+        // The import consumes the objects, so keep their ids to match them with the outcomes.
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
         let outcomes = self.imports.import(&source, objects)?;
         self.record_outcomes(state, file.number, uuids, outcomes)
     }
 
-    /// Counts a file's imported objects and records the skipped ones. Fails if any object must be tried again.
+    /// Records in `state` what became of the objects in a partner's file, for the operator's status: counts those
+    /// imported, and lists those skipped with the reason. `outcomes` has one entry for each of `uuids`, in order.
+    /// Fails if any object must be tried again, so that the whole file is retried.
     fn record_outcomes(
         &self,
         state: &mut PartnerImportState,
@@ -268,8 +281,12 @@ impl Importer<'_> {
         let mut retry_cause = None;
         for (uuid, outcome) in uuids.into_iter().zip(outcomes) {
             match outcome {
+                // Stored, whether or not policy lets it go on to other hubs.
                 ImportOutcome::Published | ImportOutcome::StaysHere => state.totals.objects += 1,
+
+                // This version or a newer one is here already.
                 ImportOutcome::Unchanged | ImportOutcome::Older => {}
+
                 ImportOutcome::OtherOwner => skipped.push((uuid, "this UUID has another owner here".to_owned())),
                 ImportOutcome::Refused(cause) | ImportOutcome::Suppressed(cause) => skipped.push((uuid, cause)),
                 ImportOutcome::RetryLater(cause) => retry_cause = Some(cause),

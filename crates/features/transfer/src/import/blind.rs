@@ -23,9 +23,9 @@ pub(super) fn resolve_withdrawals(
     Ok(changed)
 }
 
-/// Resolves a file's blind withdrawals, in which a sender that was restored from backup names an object only by its
-/// digest. One whose object has arrived becomes an ordinary withdrawal. One with an unknown digest goes into
-/// `changed`, for the caller to store.
+/// Resolves a partner's blind withdrawals. A sender that was restored from backup may have to take back an object
+/// that it knows only by digest. If that object has arrived here, an ordinary withdrawal is added to `file`. An
+/// unknown digest goes into `changed` with this file's `position`, for the caller to store.
 fn resolve_digests(
     store: &PartnerStore,
     file: &mut Transfer,
@@ -43,6 +43,8 @@ fn resolve_digests(
                 {
                     file.withdrawals.push(Withdrawal { uuid, version, class: blind.class });
                 }
+
+                // Already recorded as withdrawn, or sent again since.
                 Some(_) => {}
                 // Remember the withdrawal, in case the object's file arrives late.
                 None => {

@@ -144,7 +144,9 @@ impl ImportJob {
         }
     }
 
-    /// Imports the due files in order, and says whether to poll again at once.
+    /// Imports, in order, the files in a partner consortium's incoming directory that are due for an attempt.
+    /// `agreement` holds the terms under which its files are accepted. Returns `More` to be called again at once,
+    /// if a file was dealt with or the terms have changed, and `Idle` if nothing moved.
     fn import_due_files(
         &self,
         work: &mut ImportWorkState,
@@ -153,13 +155,14 @@ impl ImportJob {
         listing: IncomingFiles,
         stop: &CancellationToken,
     ) -> Result<StepProgress, ServiceError> {
+        // The files are encrypted to this key. The backlog counts the waiting files, for the status.
         let key = self.key.get()?;
         let mut backlog = listing.files;
         for (name, stamp) in listing.due {
             if stop.is_cancelled() {
                 return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
             }
-            // The roster's entry for the partner may have changed during a long import.
+            // The terms may have changed during a long import. If so, start again with the new ones.
             if self.find_agreement()? != *agreement {
                 return Ok(StepProgress::More);
             }
@@ -168,7 +171,7 @@ impl ImportJob {
             backlog -= u64::from(has_left_backlog);
             self.handle.set_backlog(backlog);
 
-            // The file may have revealed a fork.
+            // The file may have revealed a fork, two conflicting histories of a partner's log, which stops the import.
             let state = store.load_state()?;
             self.update_status(store, &state, work)?;
             self.check_not_stopped(&state)?;
@@ -217,13 +220,16 @@ impl ImportJob {
         Ok(())
     }
 
-    /// Imports a partner's roster file or suspension out of band, since the affected hub may not send it. Blocking.
+    /// Imports a partner consortium's roster (signed member list), or its suspension of one hub, that an operator
+    /// supplies by hand. These normally come in transfer files, but a hub cannot be relied on to pass on its own
+    /// suspension or removal. Blocks the thread.
     pub(crate) fn import_roster_or_suspension(&self, bytes: &[u8]) -> Result<(), ServiceError> {
         let mut work = self.work.lock();
         let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
         let now = self.hub.now();
 
-        // A suspension is verified against the stored chain. Anything else must be a roster file that extends it.
+        // The chain is the partner's rosters so far. A suspension is verified against it, and anything else must be a
+        // roster file that extends it.
         let suspension = SignedSuspension::from_bytes(bytes).ok();
         let stored_chain = store.load_chain()?;
         let chain = if suspension.is_some() {
@@ -278,8 +284,9 @@ impl ImportJob {
         ImportAgreement::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
-    /// Verifies and applies one file. A file that fails is retried for a while, and then set aside. Returns whether
-    /// it has left the backlog.
+    /// Decrypts, verifies and applies the file `name` from a partner consortium, and deletes it on success. A file
+    /// that fails is retried for a while, and then set aside; `stamp` shows whether it changes meanwhile. Returns
+    /// `true` if the file is dealt with, and `false` if it still waits.
     fn import_file(
         &self,
         work: &mut ImportWorkState,
@@ -288,12 +295,12 @@ impl ImportJob {
         key: &ReceiverKeyPair,
         (name, stamp): (&str, FileChangeStamp),
     ) -> Result<bool, ServiceError> {
-        // The partner's roster chain is cached, because loading it verifies every signature.
+        // The partner's chain of rosters (signed member lists) is cached, because loading it verifies every signature.
         if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
             work.chain = store.load_chain()?;
         }
 
-        // Decrypt the file, and verify it against the partner's rosters and the last known heads of its logs.
+        // Decrypt the file, and verify it against those rosters and the last signed states (heads) of their logs.
         let partner = &agreement.partner;
         let heads = store.load_heads()?;
         let now = self.hub.now();
@@ -304,12 +311,14 @@ impl ImportJob {
             Err(error) => Err(FileError::Unreadable(error)),
         };
 
+        // Each failure yields a message for the operator, and the number of seconds for which to keep retrying.
         let (problem, max_wait) = match verified {
             Ok(transfer) => match self.apply_and_delete(work, store, agreement, name, transfer) {
                 Ok(()) => return Ok(true),
                 Err(error) => (error.problem(), KEEP_S),
             },
-            // The partner's log has forked. Recording that stops the import, and the file is kept as evidence.
+            // The partner has signed two conflicting histories of a log. Recording that stops the import, and the file
+            // is kept as evidence.
             Err(FileError::TwoHistories { log, origin, size }) => {
                 let known_head = heads.all().iter().find(|head| head.log == log);
                 let root = known_head.map(|head| head.root.to_string()).unwrap_or_default();
@@ -453,7 +462,9 @@ impl ImportJob {
         format!("cresset transfer resend {} --from {from}", self.hub.id())
     }
 
-    /// Rebuilds the copy of the status that operators read, and reports its most severe problem.
+    /// Rebuilds what `cresset transfer status` shows about the files from one partner, and reports its most severe
+    /// problem as the health of this connection. Operators read this copy, so that they need not wait for a running
+    /// import.
     fn update_status(
         &self,
         store: &PartnerStore,
@@ -461,12 +472,18 @@ impl ImportJob {
         work: &ImportWorkState,
     ) -> Result<(), ServiceError> {
         let paused = self.find_pause_reason(store, state)?;
+
+        // Measure the silence since the last import, or else since start-up. A `warn_after` of 0 turns the warning
+        // off.
         let silent_seconds = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
         let status = ImportStatus {
             last_file: state.newest_numbering().map(|numbering| numbering.last),
             last_imported: state.last_imported,
             silent: self.config.warn_after > 0 && silent_seconds >= self.config.warn_after,
             totals: state.totals,
+
+            // What needs attention: gaps in the numbering, files that await a retry, rejected files, skipped
+            // objects, and conflicting log histories.
             missing: state.senders.values().filter_map(|sender| self.describe_missing_files(sender)).collect(),
             waiting: list_waiting_files(&work.directory),
             set_aside: state.set_aside.clone(),

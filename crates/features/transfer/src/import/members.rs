@@ -57,7 +57,8 @@ impl PartnerMembers {
         now: UnixSeconds,
     ) -> Result<(), SuspensionError> {
         let newest = chain.current();
-        // A restore rolls back the stored chain, which must not reinstate any hub.
+        // Refuse a chain that is older than one seen before. Restoring a backup rolls the stored chain back, and that
+        // must not reinstate any hub.
         if let Some((version, digest)) = self.roster
             && version > newest.version()
         {
@@ -65,7 +66,7 @@ impl PartnerMembers {
         }
         self.roster = Some((newest.version(), newest.digest()));
 
-        // Try all new suspensions, and keep the first error.
+        // Start from the stored suspensions that are still valid. Try every new one; `and` keeps the first error.
         let mut suspensions = self.reverify_stored(chain);
         let mut outcome = Ok(());
         for statement in statements.iter().filter(|statement| !self.statements.contains(statement)) {

@@ -161,9 +161,11 @@ pub struct AccountRoleArguments {
     pub(crate) role: AccountRole,
 }
 
-/// Runs a `cresset account` subcommand and prints its result.
+/// Runs a `cresset account` subcommand against the running hub, and prints its result. Accounts are the people and
+/// systems that may use the hub's HTTPS API or web console.
 pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
-    // Subcommands that change one account share a route, and differ only in the request and in how it is confirmed.
+    // The first four subcommands have their own handlers. The others change one account, so each only picks a request
+    // and the words that confirm it, as in "NAME is added".
     let (request, confirmation) = match command {
         AccountCommand::List(arguments) => return list_accounts(client, arguments, output),
         AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
@@ -198,14 +200,16 @@ pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> 
     output.print_success(&answer, |answer| render_change(confirmation, answer))
 }
 
-/// Builds the request that adds an account, reading its client certificate if one is given.
+/// Turns the arguments of `cresset account add` into the request for the hub. If the account is to sign in with a
+/// client certificate, reads that from its file or from standard input, which is the only step that can fail.
 fn build_add_request(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
     let certificate = match &arguments.certificate {
         Some(path) => Some(files::read_file_or_stdin(path, CERTIFICATE_BYTES_MAX)?),
         None => None,
     };
 
-    // The hub's own organisation applies need-to-know internally.
+    // Some information may only be passed to those who need to know it. The hub's own organisation applies that rule
+    // internally, so its systems and people always get the `need_to_know` permission.
     let is_own_organisation = matches!(arguments.kind, AccountKind::Organisation | AccountKind::Person);
 
     Ok(AccountRequest::Add {
