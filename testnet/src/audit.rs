@@ -131,10 +131,10 @@ fn check_second_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32
     Ok(())
 }
 
-/// Waits until the offline audit gives the verdict WITNESSED: other hubs have confirmed every log up to the time
-/// `until`.
-///
-/// Each attempt exports every hub's bundle (its copy of the logs) into `directory`. Returns the bundles' paths.
+/// Runs the auditor's program on a test network again and again, until its verdict is WITNESSED: other hubs have
+/// confirmed every log up to the time `until`. Each attempt exports every hub's bundle (its copy of the logs) into
+/// `directory`. Returns the bundles' paths. `partner_roster` is another consortium's member list, for verifying
+/// objects imported from there.
 pub(crate) fn wait_until_witnessed(
     programs: &Programs,
     network: &Network<'_>,
@@ -161,6 +161,8 @@ pub(crate) fn wait_until_witnessed(
         export_fresh_bundles(network, directory, &bundles)?;
 
         let replay = replay_with(programs, &bundles, consortium, &options)?;
+
+        // An error does not end the polling. It is reported only if the deadline passes.
         if replay.code != 0 {
             bail!("the verdict is {}:{}", replay.verdict, replay.format_findings());
         }

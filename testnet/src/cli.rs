@@ -249,7 +249,9 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Runs a parsed command line.
+/// Runs one subcommand of `cresset-testnet`, the developers' tool for running several hubs on one machine. Most
+/// tests work in a scratch directory, which is removed on success unless `keep` is set. Those that have no such
+/// option pass `false`.
 fn run(command: Command) -> Result<()> {
     match command {
         // Commands that manage a network of hubs running in the background.
@@ -300,7 +302,8 @@ fn run_load(directory: &Path, options: &load::Options, figures: Option<&Path>) -
     std::fs::write(file, json).with_context(|| format!("cannot write `{}`", file.display()))
 }
 
-/// Runs one scenario in a directory named after it, with the options that apply to it.
+/// Runs the chosen scenario, an end-to-end test with real hubs, and passes it the options that apply to it. It
+/// works in `dir`, or in a temporary directory named after it, which is removed on success unless `keep` is set.
 fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
     let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, only, from, releases } = arguments;
 
@@ -341,6 +344,8 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
         Scenario::Ring => run_in_directory(dir, "ring", keep, ring::run_misp_ring_scenario),
         Scenario::Large => run_in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize)),
         Scenario::Transfers => run_in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed)),
+
+        // `only` selects parts of the scenario. The partner consortium runs the programs in the last `from`.
         Scenario::Bridged => {
             let only = parse_parts(&only);
             run_in_directory(dir, "bridged", keep, |directory| {
@@ -374,7 +379,9 @@ fn parse_parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
     names.iter().map(|name| P::from_str(name, false).unwrap_or_else(|_| refuse(name))).collect()
 }
 
-/// Runs `work` in a directory, and removes the directory on success unless `keep` is set.
+/// Gives a test a scratch directory, runs it as `work`, and cleans up. Without `directory`, a temporary path is
+/// made from `name` and the process id; `work` creates it. The directory is removed on success unless `keep` is
+/// set, and is always kept on failure.
 fn run_in_directory(
     directory: Option<PathBuf>,
     name: &str,
@@ -393,7 +400,7 @@ fn run_in_directory(
             std::fs::remove_dir_all(&directory).with_context(|| format!("cannot remove `{}`", directory.display()))?
         }
 
-        // A failed run leaves its files behind for diagnosis.
+        // Point to the files for diagnosis, but only if this run created the directory.
         Err(error) if is_new && directory.exists() => {
             bail!("{error:#}\nnote: logs and data are kept in {}", directory.display())
         }

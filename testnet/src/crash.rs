@@ -61,8 +61,9 @@ pub(crate) fn write_events(directory: &Path, round: &str, count: usize) -> Resul
     (1..=count).map(write).collect()
 }
 
-/// Publishes `files` at the hub `victim` from several clients, and kills it at `moment`. Returns what it had
-/// acknowledged, which must survive.
+/// Crash test: publishes `files` at the hub `victim` from several clients at once, and kills its process at
+/// `moment`, which is a number of acknowledgements plus a short delay. Returns the publishes that the hub had
+/// acknowledged, so that the caller can check that they survive a restart.
 pub(crate) fn kill_while_publishing(
     network: &mut Network<'_>,
     victim: usize,
@@ -73,11 +74,14 @@ pub(crate) fn kill_while_publishing(
     let queue = PublishQueue { files, ..PublishQueue::default() };
 
     std::thread::scope(|scope| {
+        // The clients take their files from one queue, and record each acknowledgement in it.
         let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(|| queue.run_client(hub))).collect();
         let reached = queue.wait_for_acknowledgements(moment.acknowledged, &clients);
 
         // This sleep varies where the kill lands: between appends or within one.
         std::thread::sleep(Duration::from_millis(moment.then_ms));
+
+        // Kill the hub even if the wait failed.
         reached.and(network.kill(victim))
     })?;
 

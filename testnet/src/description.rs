@@ -15,9 +15,13 @@ pub(crate) fn describe_network(topology: &Topology, group: &str, group_uuid: &st
     })
 }
 
-/// Describes one hub for scripts: its files, process, addresses and accounts.
+/// Describes one hub of a test network as JSON: its files, process, addresses and accounts. Scripts read this, so
+/// that they need not parse a configuration or guess a path. `national` is the HTTPS API that the country's own
+/// tools call.
 pub(crate) fn describe_hub(site: &HubSite) -> Value {
     let url = |scheme: &str, port: u16| format!("{scheme}://127.0.0.1:{port}");
+
+    // The environment variables that a program needs to find this hub's key store (token).
     let environment = token::environment(&token::configuration_file(site.token_directory()));
 
     json!({

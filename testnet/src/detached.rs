@@ -36,8 +36,10 @@ pub(crate) enum DetachedHubAction {
     },
 }
 
-/// Stops, starts or reconfigures one hub of the background network in `directory`, and prints the hub as JSON.
+/// Stops, starts or reconfigures the hub of `country` in a test network that `cresset-testnet up` left running in
+/// `directory`. Prints the hub's description as JSON, for scripts.
 pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedHubAction) -> Result<()> {
+    // The topology is the saved description of the network, and a site is one hub's entry in it.
     let mut topology = Topology::load(&absolute_path(directory)?)?;
     let index = find_hub_index(&topology, directory, country)?;
     let mut site = topology.hubs[index].clone();

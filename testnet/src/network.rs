@@ -161,7 +161,9 @@ impl<'a> Network<'a> {
         })
     }
 
-    /// Polls hub `n` until the condition returns a value. Errors include the tail of its service log.
+    /// Waits for hub `n` of a test network to reach some state: calls `condition` until it returns a value, and
+    /// returns that. Fails when `deadline` passes, or at once if the hub's process exits. `what` names the awaited
+    /// state, and errors include the tail of the hub's service log.
     pub(crate) fn wait_for<T>(
         &mut self,
         n: usize,
@@ -185,6 +187,7 @@ impl<'a> Network<'a> {
             Ok(condition(hub)?.map(Some))
         });
 
+        // If the process has exited, report that in preference to any other error.
         match (outcome, exit_status) {
             (Ok(Some(value)), _) => Ok(value),
             (_, Some(status)) => bail!("{}", describe_failure(hub.site, &format!("ended with {status}"))),

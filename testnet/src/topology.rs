@@ -128,7 +128,9 @@ impl Topology {
         Self::create_for_countries(root, &countries, officers)
     }
 
-    /// Creates the directories for a network with the given countries.
+    /// Lays out a test network under `root`, which must not exist yet. Creates a directory for each country's hub,
+    /// for each of the `officers` (who sign the member list), and for the two certificate authorities. Saves this
+    /// layout for later commands, and starts nothing.
     pub(crate) fn create_for_countries(root: &Path, countries: &[&str], officers: usize) -> Result<Self> {
         let hubs = resolve_countries(countries)?;
         if root.exists() {
@@ -143,11 +145,14 @@ impl Topology {
             officers: (1..=officers).map(|n| root.join(format!("officer-{n}"))).collect(),
             root_authority: root.join("root-authority"),
             issuing_authority: root.join("issuing-authority"),
+
+            // Unknown until the consortium is founded, and its certificate service (the "desk") runs.
             consortium: None,
             desk_port: None,
             desk_pid: None,
         };
 
+        // Each key holder needs a folder for its software key store (token).
         for directory in topology.officers.iter().chain([&topology.root_authority, &topology.issuing_authority]) {
             make_token_folder(directory)?;
         }
@@ -184,11 +189,16 @@ fn resolve_countries(codes: &[&str]) -> Result<Vec<(&'static str, &'static str)>
 }
 
 impl HubSite {
-    /// A hub with a new directory below `root`, and free ports.
+    /// Prepares the place for one test hub: a new directory below `root` with a folder for its key store, and free
+    /// ports. The hub is not yet configured or started.
     pub(crate) fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
         let directory = root.join(country.to_lowercase());
         make_token_folder(&directory)?;
+
+        // One port each for other hubs, for metrics, and for the HTTPS API of the country's own tools.
         let [port, metrics_port, national_port] = ports::reserve_free_ports()?;
+
+        // An environment variable may list PostgreSQL hosts to use instead of the embedded database.
         let postgres = match std::env::var(POSTGRES_VARIABLE) {
             Ok(hosts) => hosts.split_terminator(',').map(str::to_owned).collect(),
             Err(_) => Vec::new(),

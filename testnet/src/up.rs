@@ -50,13 +50,18 @@ pub(crate) struct Options {
     json: bool,
 }
 
-/// Runs `cresset-testnet up`: founds a consortium of local hubs, leaves them running, and prints how to use them.
+/// Runs `cresset-testnet up`, which gives a developer a working consortium on one machine. Creates its keys and
+/// member list, starts the hubs, and adds demonstration data if asked. Leaves everything running in the background,
+/// and prints how to use it.
 pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
+    // Find the programs, and lay out the network's directories and ports (its topology).
     let mut programs =
         if options.keys_in_files { Programs::with_keys_in_files()? } else { Programs::with_any_token()? };
     let mut topology = create_topology(options)?;
     let desk_port = ports::reserve_free_port()?;
     topology.desk_port = Some(desk_port);
+
+    // A month of invented traffic needs a clock that starts in the past.
     programs.clock = if options.month { Some(month::create_clock(&topology.root)?) } else { None };
 
     // With `--json`, standard output is reserved for the result.

@@ -43,11 +43,10 @@ pub(super) struct ArchiveUpdate {
 }
 
 impl Archive {
-    /// Records log entries that a hub has made public, from the index `first` on, and the signed `head` that covers
-    /// them.
-    ///
-    /// A branch is one history of the log. The entries extend the branch `continued`, unless one contradicts it and
-    /// so begins a new branch. Returns the branch that they end on.
+    /// Adds entries that a simulated hub has made public, from the index `first` on, to the simulator's record of
+    /// its log, with the signed `head` that covers them. An honest log has one history (branch). The entries extend
+    /// the branch `continued`, unless one contradicts it and so begins a new branch. Returns the branch that they
+    /// end on, and whether the log forked.
     pub(super) fn add_released_leaves(
         &mut self,
         continued: BranchNo,
@@ -64,8 +63,10 @@ impl Archive {
         for (index, entry) in (first.0 as usize..).zip(entries) {
             let history = &mut self.branches[usize::from(branch.0)];
             match history.entries.get(index) {
-                // A hub releases its last flush again after a restart.
+                // Already known: after a restart, a hub releases its last batch again.
                 Some(released) if released.leaf == entry.leaf => {}
+
+                // The usual case: a new entry at the end.
                 None => history.append(entry.clone()),
                 Some(_) => {
                     // Another leaf was released at this index, so the log forks here.
@@ -75,6 +76,7 @@ impl Archive {
             }
         }
 
+        // File the head under the log size that it signs.
         let history = &mut self.branches[usize::from(branch.0)];
         history.heads.insert(head.signed.checkpoint.size.0, Arc::new(head));
         ArchiveUpdate { branch, forks }

@@ -128,9 +128,12 @@ fn simulate_with_progress(plan: SimulationPlan, trace_lines: usize, began: Insta
     outcome.map_err(|failure| report_failure(&FailedSeed { plan, failure }))
 }
 
-/// Prints the statistics of a seed in which every invariant held.
+/// Prints the statistics of one simulation run that passed all its checks, so that a developer can see how hard the
+/// run tested the hubs.
 fn print_summary(plan: &SimulationPlan, outcome: &SimulationStats) {
     println!("{plan}: every hub ended with every log, nothing acknowledged was lost.");
+
+    // The traffic, and how soon the hubs agreed again. Leaves are log entries.
     println!(
         "{} leaves, {} of them promised to publishers; {} events, {} gossip messages lost; equal {:.1} s after the last \
          fault (simulated)",
@@ -141,6 +144,7 @@ fn print_summary(plan: &SimulationPlan, outcome: &SimulationStats) {
         outcome.settled_ms as f64 / 1_000.0
     );
 
+    // The faults. To open the gate is to let a hub sign without waiting for its peers to check its log.
     println!(
         "{} power failures, {} database restores, {} logs recovered from peers, {} gates opened by operators, {} duplicate \
          writers, {} malicious hubs",

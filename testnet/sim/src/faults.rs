@@ -49,7 +49,9 @@ impl World {
         self.schedule_intervention(active, SimIntervention::Calm);
     }
 
-    /// Carries out an intervention that has become due. A fault that would be unrecoverable now is postponed.
+    /// Carries out one scheduled step of the simulation's script, such as stopping a hub, splitting the network or
+    /// restoring an old disk. A run has a phase with faults, then a calm one in which the hubs must come to agree.
+    /// A fault from which the hubs could not recover now is postponed.
     pub(super) fn apply_intervention(&mut self, intervention: SimIntervention) {
         match intervention {
             // Drop postponed faults once the fault phase has ended.
@@ -68,13 +70,18 @@ impl World {
             SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
             SimIntervention::AddTwin(hub) => self.add_twin(hub),
             SimIntervention::EndTwin(hub) => self.end_twin(hub),
+
+            // An operator lets a hub sign without waiting for its peers to check its log.
             SimIntervention::OpenGate(hub) => self.override_startup_check_if_safe(hub),
             SimIntervention::Lie(hub, behaviour) => self.make_malicious(hub, behaviour),
+
+            // Two hubs whose connection was dropped may connect again.
             SimIntervention::Redial(a, b) => {
                 self.hung_up.remove(&(a, b));
                 self.update_sessions();
             }
 
+            // The run's own progress: end the faults, and check periodically whether the hubs agree.
             SimIntervention::Calm => self.end_fault_phase(),
             SimIntervention::Look => self.advance_phase(),
         }

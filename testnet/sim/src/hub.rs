@@ -93,14 +93,18 @@ enum WriterInstance {
 }
 
 impl Hub {
-    /// A hub with an empty disk, switched off.
+    /// Creates simulated hub number `no`, switched off and with an empty disk. Its random choices derive from
+    /// `seed`, so that a run can be repeated exactly.
     pub(super) fn new(no: HubNo, environment: &SimEnvironment, seed: u64) -> Self {
+        // The disk has room for a copy (mirror) of each hub's log.
         let disk = Disk { mirrors: vec![Default::default(); environment.hubs], ..Disk::default() };
 
         // Hub and network card draw from separate random streams: the lowest bit tells them apart.
         Self {
             no,
             disk,
+
+            // Neither the hub's process nor a duplicate of it is running.
             node: None,
             twin: None,
             agenda: SimEventQueue::default(),
@@ -112,6 +116,8 @@ impl Hub {
             now: 0,
             clock_offset_s: 0,
             random: SeededRandom::derive(seed, u64::from(no.0) << 1),
+
+            // No crash is planned yet.
             armed: None,
             boots: 0,
             holdings: AdvertisedHeads::default(),
@@ -201,10 +207,13 @@ impl Hub {
         }
     }
 
-    /// Handles one event that the hub `from` has scheduled for this hub.
+    /// Delivers one event of the simulation to this hub: a timer, a finished disk write or signature, a scripted
+    /// input, or something from the network. `from` is the hub that scheduled it, which for a message is its
+    /// sender.
     fn handle_event(&mut self, environment: &SimEnvironment, from: HubNo, event: Event) {
         match event {
-            // Timers and device completions carry the number of the boot that scheduled them.
+            // Timers and devices name the boot that scheduled them, so that events from before a crash can be ignored.
+            // The token is the signing device.
             Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(environment),
             Event::Wake(boot) => self.tick_writer(environment, boot),
             Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
@@ -219,7 +228,7 @@ impl Hub {
                 self.record_observation(HubObservation::ClockSet(by_seconds));
             }
 
-            // Events of the network.
+            // The network. The sync engine, which copies other hubs' logs, must know which peers are connected.
             Event::PeerUp { peer, session } if self.node.is_some() => {
                 self.card.open_session(peer, session);
                 self.step_sync_engine(environment, SyncEngineInput::PeerUp(peer.id()), None);

@@ -283,13 +283,16 @@ impl LogWriter {
         }
     }
 
-    /// Executes one command of the writer, unless power is set to fail just before it.
+    /// Executes one command of the real log writer on simulated hardware, and appends what the hub must do next to
+    /// `actions`. The writer does no I/O itself, so the simulation can delay its writes and signatures, or cut the
+    /// power between them.
     fn execute_command(
         &mut self,
         context: &mut SimWriterContext<'_>,
         output: LogWriterOutput,
         actions: &mut Vec<SimWriterAction>,
     ) {
+        // If a power failure is planned just before this command, the command never runs.
         if to_crashable_command(&output)
             .is_some_and(|command| self.crash_if_armed(context, command, CrashTiming::Before, actions))
         {
@@ -298,7 +301,7 @@ impl LogWriter {
 
         let now = context.now.millis;
         match output {
-            // Disk and token take time, so these commands complete in a later event.
+            // The disk and the signing device (token) take time. Remember the command, and schedule its completion.
             LogWriterOutput::Queue(_)
             | LogWriterOutput::Persist(_)
             | LogWriterOutput::Fence { .. }
@@ -452,18 +455,22 @@ fn sync_disk(context: &mut SimWriterContext<'_>, command: CrashableCommand) {
     }
 }
 
-/// Translates a command of the log writer into the action that the simulated hub must take, if any.
+/// Translates a command of the log writer into what the simulated hub must do: talk to its peers, or report to the
+/// simulator's checks. Returns `None` for commands that are handled elsewhere, or if there is nothing to announce.
 fn to_hub_action(context: &SimWriterContext<'_>, output: LogWriterOutput) -> Option<SimWriterAction> {
     Some(match output {
-        // These need the network.
+        // Tell the peers about the batch of entries that was signed last.
         LogWriterOutput::Announce { before, .. } => {
             let (flushed, head) = context.own.read().last.as_ref()?;
             SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries: flushed.entries.clone() })
         }
+
+        // Ask how much of our log the peers hold. If one has more, as after a restore, fetch it back.
         LogWriterOutput::AskPeers => SimWriterAction::AskPeers,
         LogWriterOutput::Restored { hub, head } => SimWriterAction::PullBack { from: HubNo::from_hub_id(&hub), head },
 
-        // Changes of the writer's state are only reported.
+        // These are only reported. In order: signing may begin, a peer contradicts our log, a state that we recorded
+        // for signing cannot be found, and another process has taken over.
         LogWriterOutput::GateOpened(opening) => SimWriterAction::Report(HubObservation::GateOpened(opening)),
         LogWriterOutput::Diverged { hub, head } => {
             SimWriterAction::Report(HubObservation::Contradicted { peer: HubNo::from_hub_id(&hub), head })

@@ -90,12 +90,16 @@ pub(super) enum HubObservation {
 }
 
 impl fmt::Display for HubObservation {
-    /// Describes the observation as the rest of a trace line that begins with the hub's name.
+    /// Describes what a simulated hub did, as the rest of a trace line that begins with the hub's name. Developers
+    /// read the trace when a run fails. In its words, a leaf is a log entry, a head is a signed state of a log, and
+    /// the fence records each head before it is signed.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Started => f.write_str("starts"),
             Self::Stopped => f.write_str("stops"),
             Self::Crashed(point) => write!(f, "loses power {point}"),
+
+            // Writing its own log.
             Self::GateOpened(opening) => write!(f, "may sign ({opening:?})"),
             Self::Released { size, leaves, forks } => {
                 let how = if *forks { ", which CONTRADICTS an earlier head" } else { "" };
@@ -104,16 +108,22 @@ impl fmt::Display for HubObservation {
             Self::Promised { leaves, answer } => write!(f, "answers {answer:?} for {} leaves", leaves.len()),
             Self::Misplaced { first } => write!(f, "promised index {first} to leaves that are elsewhere"),
             Self::Beat(due) => write!(f, "logged its {due:?}"),
+
+            // Checking and recovering its own log.
             Self::Behind { peer, head } => write!(f, "learns from {peer} that its own log has reached {}", head.size),
             Self::PulledBack { from, to } => write!(f, "recovered its log from {from} to {to} leaves"),
             Self::Contradicted { peer, head } => write!(f, "is CONTRADICTED by {peer} at {}", head.size),
             Self::Waits => f.write_str("is not allowed to sign yet and asks everybody"),
             Self::Unaccounted(head) => write!(f, "misses head {} that its fence names", head.size),
             Self::Halted => f.write_str("finds its fence moved and halts"),
+
+            // Copying other hubs' logs.
             Self::Accused { peer, what } => write!(f, "accuses {peer}: {what:?}"),
             Self::Convicted { log, at } => write!(f, "proves a fork in the log of {log} and freezes it at {at}"),
             Self::Invented(log) => write!(f, "took leaves that {log} never released"),
             Self::Disjoint { log, held, first } => write!(f, "extends {held} leaves of {log} from {first}"),
+
+            // Faults that the simulation has injected.
             Self::ClockSet(seconds) => write!(f, "has its clock set by {seconds} s"),
             Self::Restored { size, with_fence } => {
                 write!(f, "gets an old database of {size} leaves, fence {}", if *with_fence { "too" } else { "kept" })

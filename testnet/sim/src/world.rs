@@ -104,7 +104,8 @@ enum SimulationPhase {
 }
 
 impl World {
-    /// Creates the hubs, all switched off, and schedules the plan's starts, publishes and faults.
+    /// Sets up one simulation run: creates the hubs, all switched off, and schedules the plan's starts, publishes
+    /// and faults. All randomness derives from the plan's seed, so that a failed run can be repeated exactly.
     pub(crate) fn new(plan: SimulationPlan) -> Self {
         let environment = SimEnvironment::new(&plan);
         let hubs = founding::hubs(plan.hubs).map(|no| Hub::new(no, &environment, plan.seed)).collect();
@@ -113,8 +114,12 @@ impl World {
             environment,
             hubs,
             now: 0,
+
+            // `PART` gives the world a random stream apart from those of the hubs.
             random: SeededRandom::derive(plan.seed, PART),
             checker: InvariantChecker::new(),
+
+            // No faults yet: the network is not split, no connection is dropped, and no disk is copied.
             side: BTreeSet::new(),
             hung_up: BTreeSet::new(),
             copies: BTreeMap::new(),

@@ -276,8 +276,9 @@ impl FullSizeRun<'_> {
         })
     }
 
-    /// Prints the table of results, then checks that the faults had an effect and that delivery and memory are
-    /// within their bounds.
+    /// Ends the stress test of a full-size consortium on a faulty network. Prints the table of results, then fails
+    /// unless the faults had an effect and delivery and memory are within their bounds. `samples` are readings of
+    /// the hubs' memory, and `converged` is how long the hubs took to agree, if they did.
     fn print_and_check_results(
         &self,
         story: &StepReporter,
@@ -286,6 +287,8 @@ impl FullSizeRun<'_> {
         capacity_per_s: Option<f64>,
     ) -> Result<()> {
         let [stopped, lost, passed] = self.wan.read_packet_counters()?;
+
+        // Memory growth is a ratio, so 1.0 means none. A short run cannot tell a leak from warming up.
         let growth = memory::max_growth_ratio(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
 
@@ -315,6 +318,7 @@ impl FullSizeRun<'_> {
             story.print_text(&format!("The last failed publish: {failure}"));
         }
 
+        // Judge only after printing, so that a failed run still shows its figures.
         self.check_faults_had_effect(stopped, lost)?;
         check_targets(percent, growth, is_memory_judged)
     }

@@ -41,8 +41,9 @@ pub(crate) struct AttachmentBenchResults {
     pub(super) fetching_ms: [f64; 2],
 }
 
-/// Times adding, fetching and saving an attachment of `mib` MiB, and alerts with and without a fetch under way.
-/// `webhook` is the receiver's.
+/// Benchmarks sharing a large file (an attachment) of `mib` MiB between two hubs: adding it at one, fetching it at
+/// the other, and saving a copy. Also times `alerts` alerts with and without a fetch under way, to show whether a
+/// download delays urgent messages. The receiver reports each alert to `webhook`.
 pub(super) fn measure(
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -66,7 +67,8 @@ pub(super) fn measure(
     let pids = find_hub_pids(network)?;
     let before = pids.map(figures::resident_mib);
 
-    // Publish the file at the origin, and fetch it at the receiver: first alone, then beside alerts.
+    // Publish the file, and wait until the receiver has its description (manifest). Then fetch the content: first
+    // alone, then beside alerts. `&[0]` is the expected exit code.
     let (add_per_s, id) = measure_rate(&recording, || recording.publish(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
     let (fetch_per_s, _) = measure_rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;

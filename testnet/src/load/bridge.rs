@@ -38,8 +38,9 @@ pub(crate) struct BridgeBenchResults {
     pub(super) withdrawal_ms: [f64; 2],
 }
 
-/// Times the transfer of `objects` objects in bulk from one consortium to another, then single publishes and
-/// withdrawals.
+/// Benchmarks the exchange between two consortia, each with an ordinary member and a bridge, the hub that exchanges
+/// files with the other side. Measures the rate and peak memory for `objects` objects in bulk, then the
+/// member-to-member latency of up to `samples` single publishes and withdrawals.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -52,7 +53,7 @@ pub(super) fn measure(
     let (mut west, mut north) =
         story.run_step("Create two consortia with a bridge each", || start_consortia(programs, &west, &north))?;
 
-    // Publish first and transfer afterwards, because all hubs share the CPUs.
+    // Publish before the bridges are linked. All hubs share the CPUs, so doing both at once would distort both rates.
     let published = story.run_step(&format!("Publish {objects} objects in bulk"), || {
         let published = throughput::time_bulk_publish(runtime, &west.network, MEMBER, objects)?;
         wait_for_objects(&mut west, BRIDGE, objects)?;

@@ -32,14 +32,15 @@ pub(crate) struct HistoryBenchResults {
     pub(super) peak_mib: [u64; 3],
 }
 
-/// Compares how fast `count` events reach a member as they are published, and a hub that is admitted afterwards.
+/// Benchmarks how a new member catches up. Compares how fast `count` events reach an existing member as they are
+/// published, with how fast the same events (the history) reach a hub that is admitted afterwards.
 pub(super) fn compare_live_and_history_delivery(
     runtime: &Runtime,
     programs: &Programs,
     directory: &Path,
     count: usize,
 ) -> Result<HistoryBenchResults> {
-    // Found the consortium without the newcomer.
+    // Prepare three hubs and one officer to sign the member list, but found the consortium without the newcomer.
     let topology = Topology::create(&directory.join("history"), 3, 1)?;
     let founders = Topology { hubs: topology.hubs[..NEWCOMER].to_vec(), ..topology.clone() };
     let consortium = founding::found_consortium(&StepReporter::silent(), programs, &founders, None)?.consortium;
@@ -47,9 +48,11 @@ pub(super) fn compare_live_and_history_delivery(
 
     let published_per_s = measure_live_delivery(runtime, &topology, count)?;
 
+    // Sign a new member list (roster) that includes it.
     let roster = admit_newcomer(programs, &topology, &consortium)?;
 
-    // The hubs are restarted so that their peak memory is that of history. The origin learns of the roster only then.
+    // Restart the hubs, so that their peak memory reflects only the catching up. The publisher is stopped before the
+    // roster is imported, so that it cannot begin before the clock starts.
     network.stop(ORIGIN)?;
     network.hub(MEMBER).import_roster(&roster)?;
     network.stop_all()?;

@@ -49,8 +49,9 @@ pub(crate) struct IntelMqBenchResults {
     pub(crate) peer_per_s: Option<f64>,
 }
 
-/// Times submitting IntelMQ events in batches, collecting them again, and submitting them one by one. Rounds
-/// `events` up to a multiple of 10,000, so that no partial batch is left waiting.
+/// Benchmarks the hub's endpoint for IntelMQ, a tool that processes feeds of security events. Measures events per
+/// second for submitting in batches, reading them back, and submitting one by one. Rounds `events` up to a multiple
+/// of 10,000, so that no partial batch is left waiting at the hub.
 pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBenchResults> {
     let client = Client::create_account(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);
@@ -64,11 +65,12 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
     wait_until_published(hub, events, began).await?;
     let published_per_s = per_second(events, began);
 
-    // Objects are counted before the single events add more.
+    // Read the events back. Count the objects into which the hub packed them before the single events add more.
     let collected_per_s = measure_collection(&client, events).await?;
     let objects = hub.status()?.objects - objects_before;
     let single_per_s = measure_single_submissions(&client).await?;
 
+    // For comparison, the rate of a minimal bot of IntelMQ itself, if that is installed.
     let peer_per_s = measure_intelmq_baseline()?;
     Ok(IntelMqBenchResults {
         events,

@@ -51,10 +51,13 @@ pub(super) fn measure(
     let client = Client::create_account(&network.hub(hub), ACCOUNT, "--kind organisation")?;
     let mut published = 0;
     let mut measured = Vec::new();
+
+    // Sizes are counted in events, each with `ATTRIBUTES` observables.
     let small = observables.div_ceil(ATTRIBUTES).max(1);
 
     for size in [small, 10 * small] {
-        // Each earlier round has withdrawn one event, which must be made up for.
+        // Top the hub up to `size` events, with its peer stopped. Each earlier round withdrew one event, which must
+        // be made up for.
         let end = size + measured.len();
         network.stop(peer)?;
         story.run_step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
@@ -70,7 +73,7 @@ pub(super) fn measure(
             measure_export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
         })?;
 
-        // A restarted hub cannot sign until a peer has confirmed its log.
+        // Withdrawing needs a signature, and a restarted hub cannot sign until a peer has confirmed its log.
         network.start_stopped_hub(peer)?;
         network.wait_until_connected()?;
 
@@ -101,7 +104,9 @@ fn withdraw_event(network: &Network<'_>, hub: usize, number: usize) -> Result<()
     Ok(())
 }
 
-/// Exports into `tables`, and measures rate, memory and file sizes. The caller fills in `withdrawal_s`.
+/// Has a hub export its `observables` (values such as domains and addresses) as data-lake files into the directory
+/// `tables`. Measures the rate, the hub's peak memory and the size on disk. `withdrawal_s` is left at zero for the
+/// caller, who times a second export after a withdrawal.
 fn measure_export(
     runtime: &Runtime,
     network: &Network<'_>,
@@ -114,7 +119,7 @@ fn measure_export(
     let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
     let sizes = read_file_sizes(&tables.join("observables"))?;
 
-    // The baseline: the same attributes through the MISP API.
+    // For comparison, read the same values through the MISP search API, up to a limit.
     let searched_per_s = measure_search_rate(runtime, client, observables.min(SEARCHED_MAX))?;
 
     let bytes_per_row = sizes.iter().sum::<u64>() as f64 / observables as f64;

@@ -85,7 +85,9 @@ async fn connect_to_receivers(network: &Network<'_>, publisher: usize) -> Result
     Ok(receivers)
 }
 
-/// Publishes the `n`th urgent object. Returns the time until it was acknowledged, and until each receiver had it.
+/// Takes one latency sample: publishes a small event with urgent priority at one hub, and watches it arrive at the
+/// others. `n` makes the event unique. Returns the time until the publisher acknowledged it, and the time until
+/// each receiver had stored it.
 async fn time_publish(
     publisher: &mut ControlConnection,
     receivers: &mut Vec<ControlConnection>,
@@ -95,7 +97,7 @@ async fn time_publish(
     let body = serde_json::to_vec(&event)?;
     let target = format!("/v1/objects/{uuid}?wait_s=60");
 
-    // The receivers are asked first. Each responds once it has stored the object.
+    // Ask the receivers for the object before it exists. `wait_s` makes each hold its answer until it has stored it.
     let began = Instant::now();
     let mut waiting = Vec::new();
     for receiver in receivers.drain(..) {

@@ -47,6 +47,7 @@ pub(super) fn measure(
     directory: &Path,
     offered: usize,
 ) -> Result<MatchingBenchResults> {
+    // One hub for each holder, and one for the asker.
     let countries = Vec::from_iter(COUNTRIES.iter().take(HOLDERS + 1).map(|(country, _)| *country));
     let topology = consortium::create_topology(directory, "matching", &countries)?;
     let file = topology.root.join("values.txt");
@@ -55,14 +56,19 @@ pub(super) fn measure(
     let mut hubs =
         story.run_step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
             let mut hubs = Consortium::start("matching", programs, &topology)?;
+
+            // Only hubs with this role in the member list may take part.
             matching::assign_matching_role(&mut hubs, countries.len())?;
             publish_values(&hubs, &file, offered)?;
             Ok(hubs)
         })?;
 
+    // An offer is the set of keyed hashes that a holder lets others query. Its cost is the difference in processor
+    // time and memory between two starts.
     let (offer_cpu_s, offer_more_mib) =
         story.run_step("Restart a holder without and with an offer", || measure_offer_cost(&mut hubs, offered))?;
 
+    // Have the other holders make their offers too, then time queries to all of them.
     let answered_ms = story.run_step(&format!("Ask all for {ASKED} values"), || {
         enable_remaining_offers(&mut hubs)?;
         time_queries(&hubs, &file)

@@ -150,7 +150,8 @@ fn measure_write_group(
     network.stop_all()
 }
 
-/// The results before any benchmark has run: only the machine's signature rates.
+/// Returns the results before any benchmark has run. Each benchmark that is selected later fills in its own field.
+/// `limits` are this machine's signature rates, which serve as a baseline.
 fn empty_results(limits: limits::SignatureRates) -> BenchmarkResults {
     BenchmarkResults {
         latency: None,
@@ -299,8 +300,8 @@ fn measure_year(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> R
     year::run_selected_stages(story, runtime, programs, &directory.join("year"), options, &mut figures.year)
 }
 
-/// Runs those of the selected benchmarks that publish into a shared network of three hubs, and adds their results
-/// to `figures`.
+/// Runs the benchmarks that publish data, as far as `options` selects them, and stores each result in `figures`.
+/// They share one network of three hubs, so their order matters. `story` prints the title of each step.
 fn measure_writes(
     story: &StepReporter,
     runtime: &Runtime,
@@ -309,6 +310,8 @@ fn measure_writes(
     options: &Options,
     figures: &mut BenchmarkResults,
 ) -> Result<()> {
+    // Delivery rate, compared with the message broker mosquitto. It comes first, because it needs hubs that have
+    // received nothing yet.
     if options.is_selected(BenchmarkKind::Transfer) {
         let title = format!("Pass {} events of 1 kB through mosquitto, then to two hubs", options.bulk);
         let measure =
@@ -316,17 +319,20 @@ fn measure_writes(
         figures.transfer = Some(story.run_step(&title, measure)?);
     }
 
+    // The latency of single objects.
     if options.is_selected(BenchmarkKind::Urgent) {
         let title = format!("Publish {} urgent objects one by one", options.urgent);
         figures.latency =
             Some(story.run_step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
     }
 
+    // The API that analysts' MISP tools call.
     if options.is_selected(BenchmarkKind::Misp) {
         let measure = || national::measure_misp_clients(runtime, network, (PUBLISHER, READER), options);
         figures.national = Some(story.run_step("MISP clients add, pull and search events", measure)?);
     }
 
+    // Publishing throughput, and how fast an absent hub catches up.
     if options.is_selected(BenchmarkKind::Bulk) {
         let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", options.bulk);
         let measure = || throughput::measure_publish_and_catch_up(runtime, network, PUBLISHER, AWAY, options.bulk);

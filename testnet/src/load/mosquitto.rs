@@ -19,7 +19,9 @@ const SUBSCRIBERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
 const TOPIC: &str = "events";
 
-/// Messages per second from one publisher until both subscribers have them all. `None` if mosquitto is not installed.
+/// Measures how many messages per second the MQTT broker mosquitto delivers from one publisher to two subscribers.
+/// It is the baseline for the hubs' delivery rate: the same messages over TLS, without signing, policy or storage.
+/// Returns `None` if mosquitto is not installed.
 pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f64>> {
     let [Some(broker), Some(publisher), Some(subscriber)] =
         ["mosquitto", "mosquitto_pub", "mosquitto_sub"].map(find_program)
@@ -36,10 +38,11 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     let _broker = Daemon::start(command_killed_with_parent(&broker).arg("-c").arg(&config), &log)?;
     let client = |program: &Path| build_client_command(program, port, &certificate);
 
-    // A subscriber gets the retained message as soon as it is subscribed.
+    // Retry until the broker accepts a first message. `-r` retains it, so each subscriber gets it on subscribing.
     poll_until_some("mosquitto", DEADLINE, || {
         run_expecting_exit_codes(client(&publisher).args(["-r", "-m", "ready"]), &[0]).map(Some)
     })?;
+
     let (progress, reports) = channel();
     let mut subscribers = Vec::new();
     for _ in 0..SUBSCRIBERS {

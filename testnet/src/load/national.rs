@@ -55,7 +55,9 @@ pub(crate) struct MispBenchResults {
     pub(crate) large_ms_per_mib: f64,
 }
 
-/// Times MISP clients that submit events at the hub `writer`, and pull and search them at the hub `reader`.
+/// Benchmarks the API through which MISP, the analysts' threat-sharing tool, talks to a hub. One client submits
+/// events at the hub `writer`. Once they have all arrived at the hub `reader`, another client downloads (pulls) and
+/// searches them there.
 pub(super) fn measure_misp_clients(
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -67,11 +69,12 @@ pub(super) fn measure_misp_clients(
     let objects_before = network.hub(reader).status()?.objects as usize;
 
     runtime.block_on(async {
+        // Time the submissions, then add more events for the reader to pull.
         let (large_ms_per_mib, added_per_s) =
             measure_large_event_and_submissions(network, writer, &writer_client, options.large).await?;
         publish_feed(network, writer, options.pulled).await?;
 
-        // The two others are the warm-up and the large event.
+        // Wait for all of them: the feed, those of each submission pattern, one warm-up event and the large event.
         let event_count = options.pulled + WAYS_IN.iter().map(|pattern| pattern.events).sum::<usize>() + 2;
         wait_for_objects(network, reader, objects_before + event_count)?;
 
@@ -85,6 +88,8 @@ pub(super) fn measure_misp_clients(
             searched_per_s: search.searched_per_s,
             json_per_s: search.json_per_s,
             json_ms_per_mib: search.json_ms_per_mib,
+
+            // Also time how long the hub takes to reject bad input.
             refused_ms_per_mib: measure_slowest_refusal(&writer_client).await?,
             large_ms_per_mib,
         })

@@ -105,7 +105,9 @@ const SEARCHES: [SearchBenchCase; 8] = [
     },
 ];
 
-/// Fills a hub up to each size in turn, while its only peer is stopped, and times searches after a restart.
+/// Benchmarks how search time grows with the amount of data. Fills `hub` up to each of the two `sizes` in turn,
+/// with events of `attributes` values each, while its only `peer` is stopped. Then restarts it, so that its caches
+/// are empty, and times searches. Returns one result for each size.
 pub(super) fn time_searches_at_each_size(
     story: &StepReporter,
     runtime: &Runtime,
@@ -120,12 +122,13 @@ pub(super) fn time_searches_at_each_size(
     let mut measured = Vec::new();
     for size in sizes {
         if event_count > 0 {
-            // A restarted hub cannot sign until a peer has confirmed its log.
+            // The last round restarted the hub, which cannot sign again until a peer has confirmed its log.
             network.start_stopped_hub(peer)?;
             network.wait_until_connected()?;
         }
         network.stop(peer)?;
 
+        // Publish only the events that are still missing.
         story.run_step(&format!("Publish events until the hub holds {size}"), || {
             runtime.block_on(publish_events(network, hub, event_count..size, attributes))
         })?;

@@ -50,8 +50,9 @@ pub(crate) struct DeliveryBenchResults {
     pub(crate) allocations: [Option<f64>; 2],
 }
 
-/// Delivers `count` events to all hubs, and measures the rate and each event's cost at `publisher` and `recipient`.
-/// The hubs must not have received anything since their start.
+/// Benchmarks the delivery of `count` events of about 1 kB to all hubs. Measures the rate, and what one event costs
+/// in processor time, disk space and database work. Each cost is a pair: at `publisher`, then at `recipient`. The
+/// hubs must not have received anything since their start.
 pub(super) fn measure_delivery_rate_and_cost(
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -74,6 +75,8 @@ pub(super) fn measure_delivery_rate_and_cost(
     let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
     let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
     let counters_after = read_counters(network, pair)?;
+
+    // The counters come in the order of `COUNTERS`.
     let [rows_written, bytes_written, reads, parsed_bytes] =
         std::array::from_fn(|n| per_event(counters_before[n], counters_after[n]));
 
@@ -87,11 +90,15 @@ pub(super) fn measure_delivery_rate_and_cost(
         mosquitto_per_s,
         cpu_us,
         disk_bytes: per_event(disk_before, disk),
+
+        // Envelopes are the encrypted copies that hubs keep for passing on.
         envelope_bytes: per_event(envelopes_before, envelopes),
         rows_written,
         bytes_written,
         reads,
         parsed_bytes,
+
+        // Known only if the hub has written an allocation count to its log file.
         allocations: pair
             .map(|n| Some(read_max_allocation_count(&network.hub(n).site.log_file())? as f64 / count as f64)),
     })

@@ -17,14 +17,18 @@ use sha2::{Digest, Sha256};
 use super::MockMispServer;
 use crate::fixture::uuid_of;
 
-/// The routes of MISP that a hub or a neighbouring server calls, all behind the check of the API key.
+/// Builds the HTTP API of a mock MISP server, which tests use in place of the real threat-sharing platform. It has
+/// only the routes that a hub or a neighbouring server calls to synchronise. Every request passes the check of the
+/// API key.
 pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
     Router::new()
+        // What a client asks about the server and its own account.
         .route("/servers/getVersion", get(handle_version))
         .route("/users/view/me", get(handle_current_user))
         .route("/eventReports/add", get(async || Json(json!({ "description": "POST a report" }))))
         .route("/servers/index", get(handle_server_index))
         .route("/organisations/index/{*named}", get(handle_organisation_index))
+        // Pulling and pushing events.
         .route("/events/index", post(handle_event_index))
         .route("/events/view/{event}", get(handle_view_event))
         .route("/events/view/{event}/{*named}", get(handle_view_event))
@@ -32,7 +36,7 @@ pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
         .route("/events/add/{*named}", post(handle_add_event))
         .route("/events/edit/{event}/{*named}", post(handle_edit_event))
         .route("/events/delete/{event}", post(handle_delete_event))
-        // It has no proposals or custom clusters, and analyst data only inside events.
+        // Fixed answers: the mock has no proposals or custom clusters, and analyst data only inside events.
         .route("/shadow_attributes/index/{*filter}", get(async || Json(json!([]))))
         .route("/events/pushProposals/{event}", post(async || Json(json!({ "success": true }))))
         .route(
@@ -41,6 +45,7 @@ pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
         )
         .route("/galaxies/pushCluster", post(async || Json(json!({ "success": true }))))
         .route("/analyst_data/filterAnalystDataForPush", post(async || Json(json!([]))))
+        // Sightings, the reports that a value was seen.
         .route("/sightings/restSearch/event", post(handle_search_sightings))
         .route("/sightings/filterSightingUuidsForPush/{event}", post(handle_filter_sightings))
         .route("/sightings/bulkSaveSightings/{event}", post(handle_add_sightings))

@@ -19,10 +19,9 @@ forbid (principal, action == Action::"admit", resource) when { resource.tlp != "
 /// How long hubs take to close a time slot, and to back up its openings.
 const SLOT_END: Duration = Duration::from_secs(30);
 
-/// Begins a disturbance at the real hubs: an outage or an operator's action that the model test overlaps with
-/// publishing.
-///
-/// A restore begins with its backup, and loses the disk only in [`end`].
+/// Begins a disturbance, an outage or an operator's action, in the test that compares real hubs with a model of
+/// what they should serve. The test goes on publishing while it lasts. The origin is Austria (AT), and the
+/// recipient is Luxembourg (LU). A restore begins with its backup, and loses the disk only in [`end`].
 pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
     let member = disturbance.affected_member();
@@ -33,12 +32,14 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         StopOrigin | StopRecipient => hubs.network.stop(member as usize),
         CrashOrigin | CrashRecipient => hubs.network.kill(member as usize),
         RestoreOrigin | RestoreRecipient | RestoreOriginEarly => {
-            // From the start of a slot, so that chance does not decide which openings are backed up.
+            // Hubs back up private log records at their peers once in each ten-minute slot. Begin a new slot, so that
+            // chance does not decide which records are covered.
             advance_clock_to_slot_end(hubs)?;
             hub.backup(&hub.site.directory.join("backup"))
         }
 
-        // An operator stops the flow of objects.
+        // An operator stops the flow of objects. With `@review`, the policy holds objects for a person to decide,
+        // instead of refusing them.
         EmergencyStop => hubs.run_command(member, "release stop --reason exercise").map(drop),
         Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
         Refusal => adopt_policy(hubs, ONLY_GREEN),
@@ -47,6 +48,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
 
         // Membership, keys or time change.
         SuspendOrigin | SuspendRecipient => {
+            // The first officer signs a suspension, which is then given to the hubs.
             let suspension = hub.site.directory.join("suspension");
             hubs.officers.suspend(0, hub.site, &suspension)?;
             import_everywhere(hubs, &suspension)
@@ -57,7 +59,9 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
     }
 }
 
-/// Ends a disturbance as an operator would, and waits until the hubs are connected again.
+/// Ends a disturbance (an outage or an operator's action that the test has caused) as an operator would, and waits
+/// until the hubs are connected again. For a restore, this is when the hub loses its disk and returns from the
+/// backup that was taken at the beginning.
 pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
     let member = disturbance.affected_member();
@@ -65,14 +69,19 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     match disturbance {
         StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.start_stopped_hub(member as usize)?,
         RestoreOrigin | RestoreRecipient => {
-            // At the end of a time slot, the hub backs up its private openings at its peers.
+            // Let the ten-minute slot end first, at which the hub backs up its private log records at its peers.
             advance_clock_to_slot_end(hubs)?;
             destroy_and_restore_hub(hubs, member)?;
         }
+
+        // Here the disk is lost before that backup.
         RestoreOriginEarly => destroy_and_restore_hub(hubs, member)?,
         EmergencyStop => drop(hubs.run_command(member, "release start --reason exercise")?),
+
+        // Lift the restrictive policy, then accept or drop the objects that it held for review.
         Review | Refusal => revert_policy_and_decide_cases(hubs, member, "release")?,
         Rejection => revert_policy_and_decide_cases(hubs, member, "drop")?,
+
         BlockOrigin => drop(hubs.run_command(Member::Lu, "peer unblock AT --reason exercise")?),
         BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
         SuspendOrigin | SuspendRecipient => reinstate(hubs, member)?,

@@ -97,7 +97,9 @@ impl View {
         })
     }
 
-    /// Reads the whole output from the hub as this account, and returns the markers that appear in it.
+    /// Reads everything that one account gets from one of a hub's outputs, such as a block list or the MISP API,
+    /// and returns the markers in it. A marker is a unique word that the test put into published content. Comparing
+    /// them with the `model` of what should be visible reveals leaks and losses.
     pub(super) fn read_markers(
         self,
         hubs: &Hubs<'_>,
@@ -109,15 +111,20 @@ impl View {
         let post = |target: &str, body: Value| self.request(hubs, client, target, Some(body));
 
         let text = match self.output {
+            // A search cannot list everything, so ask for each value that the model knows.
             Output::Search | Output::Lookup => {
                 self.find_known_values(hubs, client, list_markers(model, Content::Value))?
             }
             Output::BlockList => get("feeds/blocklist/text?type=domain")?,
+
+            // The block list in its form for DNS resolvers.
             Output::Rpz => get("feeds/blocklist/rpz")?,
             Output::Notes => self.read_notes(hubs, client, model, uuids)?,
             Output::Cases => self.read_cases(hubs, client, uuids)?,
             Output::ReportDraft => self.read_report_draft(hubs)?,
             Output::MispEvents => post("events/restSearch", json!({ "returnFormat": "json" }))?,
+
+            // A filtered export: `!` excludes the tag.
             Output::MispGreenCsv => post(
                 "attributes/restSearch",
                 json!({ "returnFormat": "csv", "type": "domain", "tags": ["!tlp:amber"] }),

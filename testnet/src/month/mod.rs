@@ -30,7 +30,9 @@ pub(crate) fn create_clock(root: &Path) -> Result<ShiftedClock> {
     Ok(clock)
 }
 
-/// Fills the hubs with a month of invented events, sightings and alerts, day by day up to the present.
+/// Fills the hubs of a demonstration network with a month of invented events, sightings and alerts, so that the web
+/// console has something realistic to show. It moves the hubs' `clock` day by day up to the present. `group` is the
+/// sharing group that the events may use.
 pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
     let runtime = Runtime::new()?;
     let hubs: Vec<Hub<'_>> = network.hubs().collect();
@@ -43,6 +45,7 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
         clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;
 
+        // Each hub publishes the day's events, and its sensor reports values that it has seen.
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
             let mut author = DemoDataGenerator { random: &mut random, country: &hub.site.name, day, now };
             publish_day(hub, n, &mut author, group)?;
@@ -52,10 +55,13 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
         // The month ends with an incident, to which the last alert refers.
         let mut author = DemoDataGenerator { random: &mut random, country: "", day, now };
         let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
+
+        // Let the hubs catch up with each other before the day's alerts.
         network.wait_until_equal()?;
         sent_alerts.simulate_alerts_for_day(day, network, &related)?;
     }
 
+    // Leave some items waiting for an operator's decision.
     fill_queues(&runtime, &hubs, &mut random, clock)?;
     network.wait_until_equal()
 }

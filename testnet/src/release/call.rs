@@ -34,8 +34,9 @@ pub(super) fn run_transcript_line(workspace: &mut Workspace, line: &str) -> Resu
     run_call(workspace, call, &words, &pinned)
 }
 
-/// Runs a transcript's `call`, which is split into `words`, and returns the facts about its response: the types of
-/// its fields, and the values of the `pinned` ones.
+/// Runs one line of a transcript, a script of calls whose recorded answers later releases must still give. `words`
+/// is the line `call`, split up. Returns the facts to compare: the types of the response's fields, and the values
+/// of the `pinned` ones. Calls that only set something up return no facts.
 fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&str]) -> Result<Facts> {
     let no_facts = |()| Facts::new();
     match words {
@@ -47,8 +48,11 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
             workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(no_facts)
         }
         ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(no_facts),
+
+        // What the hub has written to a data lake, or sent to a mock server.
         ["lake", directory] => lake::collect_facts(&workspace.root.join(directory), pinned),
         ["seen", target] => Ok(facts::from_json(&workspace.partners()?.find_requests(target), pinned)),
+
         ["misp-publish", file] => workspace.partners()?.publish_at_misp(&workspace.root.join(file)).map(no_facts),
 
         // Querying the hub's interfaces.

@@ -61,7 +61,8 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
 
-    // Start one slot in the past, so that the run ends at the time-stamp authority's real time.
+    // The run later skips ahead by one ten-minute logging period (slot). Start that far in the past, so that it ends
+    // at the time-stamp authority's real time.
     let clock = ShiftedClock::create(scratch)?.for_all_programs();
     clock.set_to(clock.now()? - SLOT_SECONDS)?;
     let mut programs = programs.clone();
@@ -79,6 +80,8 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let partner_topology = consortium::create_topology(scratch, "north", &["FI", "SE"])?;
     let mut north = Consortium::start("north", &programs, &partner_topology)?;
     story.run_step("Connect a partner", || bridge::configure_mutual_bridges(&mut west, &mut north, root))?;
+
+    // Switch on private matching at one hub, so that the archive covers that feature too.
     topology.hubs[LUXEMBOURG].append_config("[matching]")?;
     west.restart_hub(LUXEMBOURG)?;
 
@@ -88,7 +91,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
         add_accounts_and_submit_data(&network.hub(AUSTRIA))
     })?;
 
-    // Austria's hub, which the transcripts call, gets its connectors with a restart.
+    // Later tests call Austria's hub. Restart it with connections to mock outside systems.
     let site = &topology.hubs[AUSTRIA];
     let partners = restart_with_connectors(&mut network, root, authority)?;
 
@@ -107,6 +110,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     })?;
     increments::export_next_scheduled_bundle(&mut network, AUSTRIA, root, "unwatched")?;
 
+    // Take a backup and carry on, so that the backup is older than the hub's data.
     back_up_and_publish(network.hub(AUSTRIA), root, &inputs)?;
 
     // What Estonia misses now, it must read with a later release.
@@ -116,6 +120,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     })?;
     network.stop_all()?;
 
+    // Leave a partner's file that is not yet imported, and a certificate revocation.
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::create_undelivered_transfer(&mut north, root)?);
     founding::revoke_hub_certificates(
         &programs,
@@ -125,6 +130,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
         "EE",
     )?;
 
+    // Write down what later tests must know about this run, and pack the files.
     write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
     pack_with_dump(&story, &programs, release, root, scratch)
 }

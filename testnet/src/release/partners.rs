@@ -45,7 +45,9 @@ struct Server {
 }
 
 impl MockConnectorServers {
-    /// Starts the servers, and adds them and a console to the configuration of a hub whose archive is in `root`.
+    /// Starts local stand-ins for the outside systems that a hub calls, such as feeds, webhooks and a MISP server.
+    /// Adds them and a web console to the configuration of the hub `site`, which runs on an archived release's data
+    /// in `root`. `authority` is an optional time-stamp service.
     pub(super) fn start_and_configure_hub(
         root: &Path,
         site: &HubSite,
@@ -58,7 +60,8 @@ impl MockConnectorServers {
         let tls = Arc::new(create_tls_identity(&certificate)?);
         let listener = TcpListener::bind("127.0.0.1:0")?;
 
-        // The hub's connectors reach every URL through this listener, as their proxy.
+        // The hub stores its progress by URL, but our port changes in each run. So the URLs stay fixed, and this
+        // listener acts as a proxy that answers every request itself.
         site.append_config(&build_connector_config(root, listener.local_addr()?, &certificate, authority.as_ref())?)?;
         site.add_console()?;
 
@@ -67,6 +70,7 @@ impl MockConnectorServers {
         // The mock starts empty in every run, which must not withdraw the events fetched from it earlier.
         site.append_config("withdraw = false")?;
 
+        // Serve the archive's files, and record the requests for the test to inspect.
         let server = Arc::new(Server { files: root.join(FILES), tls, authority, requests: Mutex::default() });
         server.clone().spawn_listener(listener);
         Ok(Self { server, misp })

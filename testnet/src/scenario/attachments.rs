@@ -164,6 +164,9 @@ impl AttachmentScenario<'_> {
         check_no_file(&hub.site.data_directory(), &self.id)
     }
 
+    /// Checks that plain curl can resume an interrupted download of a large file from the hub's HTTPS API. Fetches
+    /// the first third, then the rest, and compares the result with the original. Without curl, reports the missing
+    /// tool instead.
     fn check_curl_resumes_download(&self) -> Result<()> {
         if Command::new("curl").arg("--version").output().is_err() {
             return report_skip_or_fail("resuming a download", "curl", "curl");
@@ -172,6 +175,8 @@ impl AttachmentScenario<'_> {
         let hub = self.network.hub(RECEIVER);
         let out = self.download_path();
         let client = Client::create_account(&hub, "analyst", "--kind person")?;
+
+        // Run curl as that account, saving to `out`. `-w` makes it print the HTTP status and the bytes received.
         let curl = |options: &[&str]| {
             let mut command = Command::new("curl");
             command.args(["-fsS", "--noproxy", "*", "-w", "%{http_code} %{size_download}", "--cacert"]);
@@ -183,8 +188,12 @@ impl AttachmentScenario<'_> {
             anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
         };
 
+        // A range request stands in for a download that broke off.
         let first = self.recording.bytes / 3;
         curl(&["--range", &format!("0-{}", first - 1)])?;
+
+        // `-C -` continues at the end of the file. The hub must answer 206 (Partial Content) with only the missing
+        // bytes.
         let rest = curl(&["-C", "-"])?;
         ensure!(rest == format!("206 {}", self.recording.bytes - first), "curl got status and bytes {rest}");
         self.recording.verify_and_delete_copy(&out)
@@ -239,12 +248,13 @@ impl AttachmentScenario<'_> {
     /// Uploads half of a file with tus, the protocol for resumable uploads, and kills the hub. Checks that the
     /// upload then resumes and arrives intact.
     fn check_tus_resumes_upload(&mut self) -> Result<()> {
+        // The client is the Python library tuspy, which may not be installed.
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
             return report_skip_or_fail("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
         };
 
         let origin = self.network.hub(ORIGIN);
-        // Of another length, because the hub refuses the content that it has withdrawn.
+        // An earlier step withdrew the first test file, and the hub refuses withdrawn content. So make this one longer.
         let recording = SparseTestFile::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
         let client = Client::create_default_account(&origin)?;
 
@@ -263,6 +273,7 @@ impl AttachmentScenario<'_> {
         self.run_tus_client(&python, &client, &recording.path, &[url, offset])?;
         self.story.print_text(&format!("It went on at byte {offset}."));
 
+        // The upload's URL ends in the id under which the receiving hub must have the file.
         let id = url.rsplit('/').next().unwrap_or_default();
         self.check_received_copy(id, &recording)
     }

@@ -20,7 +20,9 @@ const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(90);
 const QUEUED: &str = "queued for LU, which is not connected";
 
-/// Causes one fault after another at three hubs, and checks that `doctor`, `peers` and `status` explain each.
+/// End-to-end test of what operators are told when something is wrong. Starts three hubs in `directory` and causes
+/// one fault after another: an absent hub, a wrong clock, an isolated hub and an expired roster (member list). The
+/// commands `doctor`, `peers` and `status` must explain each.
 pub(crate) fn run_fault_diagnosis_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -42,6 +44,7 @@ pub(crate) fn run_fault_diagnosis_scenario(directory: &Path) -> Result<()> {
     })?;
     story.run_step("Estonia reaches nobody, and says why", || check_isolation(&mut network))?;
     story.run_step("A roster of five days expires", || {
+        // Issue version 2 of the roster with a short life, so that the shifted clock can pass its end.
         let roster = founding::change_roster(&programs, &topology, &consortium, 2, &["--renew", "--days", "5"])?;
         check_roster_expiry(&mut network, &clock, &roster)
     })?;

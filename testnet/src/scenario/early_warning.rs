@@ -31,11 +31,14 @@ const DUTY: &str = "duty@cert.example";
 const CSIRTS: &str = "warnings@csirts.example";
 const PHONE: &str = "+352 555 0100";
 
-/// Follows one alert from Estonia through Austria's notification channels to the CSIRTs network, and audits its
+/// End-to-end test of an urgent warning. Sets up three hubs with mail and chat notifications, then follows one
+/// alert from Estonia to Austria and on to the CSIRTs network (the EU's incident response teams), and audits its
 /// times.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
+
+    // The test needs a local mail server, which may not be installed.
     let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
         return skip::report_skip_or_fail("the scenario early-warning", smtp::NEEDS, "smtp");
     };
@@ -51,6 +54,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     add_channels(&topology, &mail, &chat, &sender_chat)?;
     let network = Network::start_connected(&programs, &topology)?;
 
+    // The steps share this state. `alert` is filled in once the alert is sent.
     let mut scenario = EarlyWarningScenario {
         story: &story,
         network,

@@ -29,8 +29,9 @@ const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(120);
 const SQUID: &str = "/usr/sbin/squid";
 
-/// Runs two hubs that accept no connections, Austria behind Squid, and checks that they exchange data through a
-/// carrier: a third hub that relays for them.
+/// End-to-end test of hubs behind strict firewalls. Austria and Luxembourg accept no connections, and Austria can
+/// only dial out through the HTTP proxy Squid. Checks that they still exchange data through a carrier, a third hub
+/// (Estonia) that passes their connection on.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     if !Path::new(SQUID).is_file() {
         return report_skip_or_fail("scenario firewalls", "Squid", "squid");
@@ -41,7 +42,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
-    // Squid tunnels only to the carrier and to the service that issues certificates.
+    // Squid tunnels only to the carrier and to the "desk", the service that issues certificates.
     let carrier = &topology.hubs[CARRIER];
     let proxy_port = ports::reserve_free_port()?;
     let desk_port = ports::reserve_free_port()?;
@@ -53,9 +54,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.run_step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
         check_proxy_rules(&mut network, &credentials)
     })?;
+
+    // TLP:RED needs a session between the two hubs themselves, so the alert must wait while there is no carrier.
     let alert = story.run_step("A TLP:RED alert for Luxembourg has no path", || check_alert_is_queued(&mut network))?;
 
     story.run_step("The officers make Estonia a carrier, and the alert arrives", || {
+        // The role is granted in version 2 of the member list (roster).
         let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
         check_carrier_delivers(&mut network, &roster, &alert)
     })?;

@@ -35,8 +35,9 @@ const CRASH_EVENTS: usize = 40;
 /// Timeout for other hubs to confirm a checkpoint.
 const CONFIRM_DEADLINE: Duration = Duration::from_secs(150);
 
-/// Runs the demo in `directory` and prints its summary. `seed` chooses the moment of the crash and the bit that is
-/// flipped.
+/// Runs the introductory demo in `directory`, and prints its summary. Three real hubs form a consortium, share an
+/// event, survive an outage and a crash, and are audited. `seed` chooses the moment of the crash, and the bit that
+/// is flipped to show that the audit detects tampering.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_any_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -44,12 +45,14 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     println!("First light: three national hubs share one event under TLP, and an auditor checks what happened.");
     println!("Everything runs on this machine, with the real programs, in {}.", directory.display());
 
+    // Create the keys and the signed member list, with one sharing group. `story` prints each step as it runs.
     let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
     let mut network = story.run_step("Start the three hubs", || start_hubs(&story, &programs, &topology))?;
     story.run_step("A TLS client without post-quantum key exchange tries to connect", || {
         check_classical_tls_is_refused(&story, &network)
     })?;
 
+    // The remaining steps share this state.
     let mut demo = FirstLightDemo {
         story: &story,
         network: &mut network,
@@ -115,9 +118,13 @@ struct FirstLightDemo<'t, 'a> {
 }
 
 impl FirstLightDemo<'_, '_> {
-    /// Runs the demo's steps on the started hubs, and returns their measurements.
+    /// Plays the demo's story on three running hubs: sharing, taking an event back, an outage, a crash and an
+    /// audit. Each step prints its title and checks its own outcome. Returns the measurements for the closing
+    /// summary.
     fn run_steps(&mut self, programs: &Programs) -> Result<DemoSummary> {
         let mut summary = DemoSummary::default();
+
+        // The sample event has parts with different sharing restrictions, so the hubs get different parts of it.
         let event = fixture::write_beacon(self.directory, self.group()?)?;
         self.run_step("Austria previews what each hub would receive (dry run)", |demo| demo.dry_run(&event))?;
         self.run_step("Austria publishes the event", |demo| demo.publish_and_check_delivery(&event, &mut summary))?;

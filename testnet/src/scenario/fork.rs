@@ -34,8 +34,9 @@ const EVIDENCE_TARGET_S: u64 = 10;
 /// How long the whole may take, with the restart of a hub in it.
 const MEET_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Has one hub sign two different histories of its log (a fork), and checks that the others prove it, freeze that
-/// log, and let the hub back in with a new one.
+/// End-to-end test of a fork: one hub signs two different histories of its log, as happens if its machine is
+/// cloned. Checks that the other hubs prove this, stop accepting that log (freeze it), and let the hub back in with
+/// a new log, its next generation.
 pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     ensure!(hubs >= HUBS_MIN, "the fork scenario needs at least {HUBS_MIN} hubs");
 
@@ -54,7 +55,7 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
         story.run_step("Each half runs, with an Austria of its own", || start_halves(&programs, &topology))?;
     story.run_step("Both Austrias publish", || publish_at_hub_and_twin(&story, &mut network, directory))?;
 
-    // Detect it, and recover from it.
+    // Once one hub sees both histories, their two signatures are the evidence. Then check the recovery.
     let evidence = story
         .run_step("Luxembourg connects the halves", || connect_halves(&story, &programs, &topology, &mut network))?;
     story.run_step("Anybody can verify the proof", || {

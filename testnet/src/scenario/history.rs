@@ -26,9 +26,13 @@ const FI: usize = 3;
 const GROUP_EVENTS: u64 = 20;
 const DEADLINE: Duration = Duration::from_secs(90);
 
-/// Admits Portugal and Finland after Austria has published, and checks which of the earlier events each receives.
+/// End-to-end test of history: the earlier events that a new member may be given. Admits Portugal and Finland after
+/// Austria has published, one with the history of a sharing group and one with that of the consortium. Checks which
+/// events each receives, and that an audit shows it.
 pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
+
+    // Prepare four hubs, and one officer to sign the member list.
     let topology = Topology::create_for_countries(directory, &["AT", "LU", "PT", "FI"], 1)?;
     let founders = Topology { hubs: topology.hubs[..PT].to_vec(), ..topology.clone() };
     let story = StepReporter::new();
@@ -49,10 +53,12 @@ pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
         admit_newcomers_and_stop_founders(&office, &mut network, &id)
     })?;
 
-    // Portugal watches the events' domains, to show that history triggers no notification.
+    // Portugal asks to be notified of the events' domains, to show that old events trigger no notification.
     let runtime = Runtime::new()?;
     let mut webhook = runtime.block_on(Webhook::start(directory))?;
     add_watch_channel(&topology, &webhook)?;
+
+    // Start all four hubs, and check what the newcomers get.
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
     run_history_steps(&story, &mut consortium, &runtime, &mut webhook, directory)?;
 

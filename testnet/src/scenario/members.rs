@@ -27,10 +27,14 @@ const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
 /// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
-/// Runs four hubs that exchange duty contacts, with a coordinator and an auditor as members without a log.
+/// End-to-end test of duty contacts (whom to call at each hub), and of members that run no hub or log: a
+/// coordinator and an auditor. Starts four hubs in `directory`. The steps then check who may read the contacts, and
+/// what the auditor can verify.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
+
+    // All programs share a clock that the test can move forward.
     let clock = ShiftedClock::create(directory)?.for_all_programs();
     programs.clock = Some(clock.clone());
 
@@ -42,6 +46,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
+    // `office` acts as the officers who sign the member list, whose `version` is 1 after the founding.
     let office = TestPkiAdmin { programs: &programs, topology: &topology };
     let mut scenario = MembersScenario {
         network: &mut network,

@@ -218,7 +218,8 @@ impl PolicyScenario<'_, '_> {
         Ok(())
     }
 
-    /// Adopts a national policy at Austria, then restores its database and journal from before that. Returns the policy's file.
+    /// Makes Austria's hub lose its national sharing policy, as restoring an old backup would. Adopts a policy,
+    /// then puts back the database and the journal of operator actions from before that. Returns the policy's file.
     fn adopt_policy_and_lose_it(&mut self) -> Result<PathBuf> {
         let database = self.topology.hubs[AUSTRIA].data_directory().join("db");
         let old_database = self.topology.root.join("yesterday");
@@ -226,18 +227,21 @@ impl PolicyScenario<'_, '_> {
         let journal = self.topology.hubs[AUSTRIA].data_directory().join("fence/journal");
         let old_journal = self.topology.root.join("old-journal");
 
+        // Copy both while the hub is stopped.
         self.network.stop(AUSTRIA)?;
         disk::copy(&database, &old_database)?;
         disk::copy(&journal, &old_journal)?;
         self.network.start_stopped_hub(AUSTRIA)?;
         self.network.wait_until_connected()?;
 
-        // The peers must have the log entry of the adoption, because Austria will recover it from them.
+        // Adopt the policy, which leaves France as the only recipient. Wait until the peers have the log entry of the
+        // adoption, because Austria will recover it from them.
         let national = self.write_file("national-2.cedar", NATIONAL)?;
         self.run_policy_command("adopt", Some(&national), &[0])?;
         ensure!(self.publish_and_list_recipients()? == ["FR"], "the national policy is not in force");
         self.network.wait_until_equal()?;
 
+        // Crash the hub, and start it on the old copies.
         self.network.kill(AUSTRIA)?;
         disk::restore(&old_database, &database)?;
         disk::restore(&old_journal, &journal)?;

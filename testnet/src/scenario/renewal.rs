@@ -51,11 +51,14 @@ const TLS_KEY_DESTROYED: &str = "the former TLS key is destroyed";
 const IN_USE: &str = "the certificate is in use";
 const NEW_CERTIFICATE: &str = "the issuing desk gave a new certificate";
 
-/// Changes Austria's keys, token and certificates while clients publish, and checks that nothing is refused or
-/// lost.
+/// End-to-end test of key changes during operation. While clients publish at Austria's hub, it replaces all its
+/// keys, moves to another token (key storage device), and outlasts an outage of the certificate authority. Nothing
+/// may be refused or lost, and the logs must still pass an audit.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
+
+    // A clock that the test can move forward lets certificates fall due without waiting.
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
     let story = StepReporter::new();
@@ -79,6 +82,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     })?;
     observations.merge(during_outage);
 
+    // Everything that was acknowledged must still be there.
     story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut network, &observations))?;
     story.run_step("A certificate is revoked, and a roster overrules that", || {
         scenario.check_revocation(&mut network)

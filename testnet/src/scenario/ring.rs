@@ -71,9 +71,9 @@ fn run_unlinked_steps(story: &StepReporter, network: &Network<'_>, servers: &Moc
         .run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || check_attributes_disappear(servers))
 }
 
-/// Links the MISP servers in a ring, and checks that everything still arrives once.
-///
-/// An event can then take two ways, through the hubs and round the ring, so it could loop.
+/// Tests that events do not loop when countries also link their MISP servers directly. Each hub synchronises with
+/// its own mock MISP server, and this links those servers in a ring. An event can then travel both through the hubs
+/// and round the ring, and must still arrive everywhere exactly once.
 fn run_linked_steps(
     story: &StepReporter,
     network: &mut Network<'_>,
@@ -85,6 +85,8 @@ fn run_linked_steps(
         check_ring_delivery(countries, network, servers)
     })?;
     story.run_step("A next version replaces the one before everywhere", || check_next_version(servers))?;
+
+    // This event must not travel round the ring, which is checked further down.
     let addressed = story.run_step("Austria sends an event under TLP:AMBER+STRICT to Luxembourg alone", || {
         send_addressed_event(network, servers, directory)
     })?;

@@ -40,10 +40,9 @@ struct UpgradePublishes {
     red: Vec<String>,
 }
 
-/// Upgrades three hubs one by one while they publish, then runs the current programs on the data of each frozen
-/// release.
-///
-/// The hubs start with the programs in the directories `from`, in turn. `releases` holds the frozen releases.
+/// End-to-end test of upgrading. Three hubs start with the older programs in the directories `from`, taken in turn,
+/// and are upgraded one by one while they publish. Then the current programs run on the archived data of each
+/// earlier release in `releases`. Finally, the upgraded hubs' logs must pass an audit.
 pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
     ensure!(from.len() <= HUBS, "there are {HUBS} hubs, so --from can be given {HUBS} times at most");
     let current = Programs::with_keys_in_files()?;
@@ -63,13 +62,15 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
 
     let office = TestPkiAdmin { programs: &current, topology: &topology };
     if old.is_empty() {
-        // Start where a consortium that an earlier release founded would be.
+        // Start at version 1 of the protocol between hubs, like a consortium that an earlier release founded.
         set_wire_version(&mut network, &office, &consortium, &json!(1))?;
     }
 
+    // A file of 2 MiB, to be shared while old and new hubs run side by side.
     let recording = SparseTestFile::write(directory.join("recording.h5"), 2)?;
     run_rolling_upgrade(&story, &mut network, &office, &consortium, &recording)?;
 
+    // The audit must cover everything up to now.
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
     // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
     check_earlier_releases(&story, &current, &old, &releases, directory)?;
@@ -185,8 +186,9 @@ fn restart_with_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a 
     network.start_stopped_hub(n)
 }
 
-/// Upgrades the hubs one by one, while a client thread publishes at each. Returns what each client published, and
-/// the UUID of the attachment that the first upgraded hub adds.
+/// Upgrades the hubs one by one to the `current` programs, while a client thread keeps publishing at each. Returns
+/// what each client published, so that the caller can check that nothing was lost, and the UUID under which the
+/// first upgraded hub shared the file `recording`.
 fn upgrade_under_load<'a>(
     story: &StepReporter,
     network: &mut Network<'a>,
@@ -195,6 +197,8 @@ fn upgrade_under_load<'a>(
     recording: &SparseTestFile,
 ) -> Result<(Vec<UpgradePublishes>, String)> {
     let done = AtomicBool::new(false);
+
+    // Each client counts its successful publishes, so that the upgrade can wait for traffic between its steps.
     let acknowledged = [const { AtomicUsize::new(0) }; HUBS];
 
     std::thread::scope(|scope| {
@@ -202,6 +206,8 @@ fn upgrade_under_load<'a>(
         let mut clients = Vec::new();
         for (n, count) in acknowledged.iter().enumerate() {
             let hub = network.hub(n);
+
+            // Each client addresses its events to the next hub.
             let next = network.hub((n + 1) % HUBS);
             let done = &done;
             clients.push(scope.spawn(move || publish_until_done(hub, &next.site.country, directory, done, count)));
@@ -220,7 +226,9 @@ fn upgrade_under_load<'a>(
     })
 }
 
-/// Upgrades one hub after the other, with publishes in each mix of versions. Returns the UUID of the first hub's attachment.
+/// Restarts one hub after the other with the `current` programs. Before the first and after each, waits until the
+/// clients' counters in `acknowledged` have risen, so that every mix of old and new hubs carries traffic. Returns
+/// the UUID under which the first upgraded hub shared the file `recording`.
 fn upgrade_each_hub<'a>(
     story: &StepReporter,
     network: &mut Network<'a>,
@@ -241,6 +249,7 @@ fn upgrade_each_hub<'a>(
         }
         wait_for_more_publishes(acknowledged)?;
 
+        // Show which hubs do not yet speak the next version of the protocol.
         let hub = network.hub(n);
         let not_ready = &fetch_wire_versions(hub)?["not_ready"];
         story.print_text(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
@@ -262,7 +271,9 @@ fn wait_for_more_publishes(acknowledged: &[AtomicUsize; HUBS]) -> Result<()> {
     })
 }
 
-/// Publishes TLP:GREEN events until `done`; each has a TLP:RED attribute that is delivered to one hub directly.
+/// Plays a client during the upgrade test: keeps publishing events at `hub` until `done` is set, and returns what
+/// was acknowledged. Each event is TLP:GREEN with one TLP:RED value for `recipient` alone, so that both relayed and
+/// direct delivery are used. `acknowledged` shows the progress to the thread that upgrades.
 fn publish_until_done(
     hub: Hub<'_>,
     recipient: &str,
@@ -282,6 +293,7 @@ fn publish_until_done(
         std::fs::write(&file, event.to_string())?;
 
         match hub.try_publish(&file, &["--to", recipient])? {
+            // Remember what the hub has accepted, to check later that it arrived.
             PublishOutcome::Acknowledged(published) => {
                 load.promises.objects.extend(published.objects);
                 load.red.extend(red["value"].as_str().map(str::to_owned));

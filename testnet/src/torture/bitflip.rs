@@ -172,16 +172,17 @@ impl BitflipTest<'_> {
         bail!("the hub signed new leaves during each of {STOPS_MAX} stops")
     }
 
-    /// Starts the hub on the damaged database, repairs it, and checks that it recovers and signs again.
-    ///
-    /// `promises` are the acknowledged objects that must survive, and `own` is what this hub's clients saw in round
-    /// `number`. The caller fills in the result's `flips` and `received`.
+    /// Checks that a hub recovers after bits in its database were flipped: by repair, from its peers and, if need
+    /// be, from a backup. `promises` are the acknowledged objects that must survive, and `own` is what this hub's
+    /// clients saw in round `number`. Returns the round's statistics, in which the caller fills in `flips` and
+    /// `received`.
     fn check_recovery(
         &mut self,
         mut own: ClientObservations,
         promises: &[AcknowledgedObject],
         number: usize,
     ) -> Result<Round> {
+        // Even before the repair, the hub must not serve wrong data.
         let unrepaired = self.check_unrepaired_start(promises)?;
         let fsck = self.subject.hub().repair()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
@@ -199,10 +200,13 @@ impl BitflipTest<'_> {
         // One more publish shows that the hub signs again.
         own.merge(self.publish(VICTIM, &format!("bitflip {number} again"), 1)?);
         self.subject.check_nothing_lost(&mut self.replica, &own, u64::MAX)?;
+
+        // The repair may have kept the damaged database, which the test no longer needs.
         if let Some(damaged) = repaired.set_aside {
             std::fs::remove_dir_all(damaged)?;
         }
 
+        // Sort the damage by where its replacement had to come from.
         let (backups, peers): (Vec<_>, Vec<_>) = fsck.findings.into_iter().partition(|finding| finding.backup_only);
         Ok(Round {
             flips: Vec::new(),

@@ -71,9 +71,11 @@ pub(super) fn run_disk_failure_rounds(plan: &Plan<'_>) -> Result<()> {
     }
     subject.prepare_data_directory(subject.site(), &home)?;
 
-    // Each round draws its faults from the seed and its number, so a resumed run repeats none.
+    // The replica is the test's own copy of the hub's log, against which each round is checked.
     let mut replica = Replica::new();
     story.run_step(&format!("Let the disk fail {} times (seed {})", plan.rounds, plan.seed), || {
+        // Skip the finished rounds. Each round draws its faults from the seed and its number, so a resumed run
+        // repeats none.
         for number in journal.rounds().len() + 1..=plan.rounds {
             let faults = DiskFaultPlan::pick_random(&mut random_for_round(plan.seed, number));
             let round = run_round(&mut subject, &mut replica, &shim, &home, number, &faults);
@@ -119,8 +121,9 @@ impl DiskFaultPlan {
     }
 }
 
-/// Runs the hub with the library `shim` injecting I/O errors below `home`. Then checks on a working disk that
-/// nothing acknowledged was lost.
+/// Plays one round of the failing-disk test. Runs the hub while the preloaded library `shim` injects the I/O errors
+/// in `faults` below `home`. Then restarts it on a working disk, and checks that nothing it acknowledged was lost.
+/// `replica` is the test's own copy of the hub's log.
 fn run_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
@@ -129,10 +132,11 @@ fn run_round(
     number: usize,
     faults: &DiskFaultPlan,
 ) -> Result<Round> {
+    // Note where the diagnostic log ends, so that only this round's messages are searched.
     let log_before = subject.site().log_file().metadata().map_or(0, |log| log.len());
     launch_with_faults(subject, shim, home, faults)?;
 
-    // The disk may fail during start-up already.
+    // Publish through the failure, unless it has already ended the hub during start-up.
     let (outcome, observations) = match subject.wait_until_ready_or_exited(|_| true)? {
         true => publish_through_failure(subject, number, faults)?,
         false => (DiskFailureOutcome::Ended, ClientObservations::default()),
@@ -145,6 +149,7 @@ fn run_round(
         check_cause_is_logged(subject, log_before, refusal.as_deref())?;
     }
 
+    // Start again without the shim, and look for everything that the clients were promised.
     subject.start_and_time_readiness().context("with a disk that works again")?;
     subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     subject.kill()?;

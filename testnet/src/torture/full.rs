@@ -50,6 +50,7 @@ struct Round {
 /// The disk is a small mounted image, which a ballast file fills. A journal of finished rounds lets an interrupted
 /// run resume.
 pub(super) fn run_full_disk_rounds(plan: &Plan<'_>) -> Result<()> {
+    // Not every machine can mount a disk image.
     if !prerequisites::check_prerequisites("full", &device::TOOLS)? {
         return Ok(());
     }
@@ -63,6 +64,7 @@ pub(super) fn run_full_disk_rounds(plan: &Plan<'_>) -> Result<()> {
     // The replica is the test's own copy of the log, against which each round is checked.
     let mut replica = Replica::new();
     story.run_step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
+        // Skip the finished rounds. Each round's random choices depend only on the seed and its number.
         for number in journal.rounds().len() + 1..=plan.rounds {
             let ballast = Ballast::new(&home)?;
             let round =
@@ -93,8 +95,9 @@ fn mount_small_disk(subject: &HubUnderTest, image: &Path, home: &Path, finished:
     Ok(mounted)
 }
 
-/// Lets the disk fill up while clients publish, then frees it. Checks that the hub explains its refusals, keeps
-/// serving, and resumes by itself.
+/// Plays one round of the full-disk test: lets the disk fill up while clients publish, then frees it. Checks that
+/// the hub explains its refusals, keeps serving, and resumes by itself. `ballast` is a file that takes up the
+/// space, and `replica` is the test's own copy of the hub's log.
 fn run_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
@@ -104,6 +107,8 @@ fn run_round(
 ) -> Result<Round> {
     let name = format!("full {number}");
     subject.start_and_time_readiness()?;
+
+    // Leave only the reserve that the hub keeps free, and a little room that the clients soon use up.
     ballast.grow_leaving_free_bytes(KEPT_FREE_BYTES + random.next_below(ROOM_BYTES_MAX))?;
     let clients = subject.start_clients(&name, Box::new(|| 0));
 
@@ -112,6 +117,8 @@ fn run_round(
     if sudden {
         fill_disk_suddenly(&clients, ballast, random)?;
     }
+
+    // Publishing must now be refused, while reading still works.
     let mut observations = wait_for_refusals(subject, clients)?;
     check_signed_objects_served(subject, &observations).context("while the disk is full")?;
 

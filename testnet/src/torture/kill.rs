@@ -45,8 +45,8 @@ struct Round {
     killed_twice: bool,
 }
 
-/// Kills a publishing hub `plan.rounds` times, and checks that nothing acknowledged is lost. A journal of finished
-/// rounds lets an interrupted run resume.
+/// Crash test: kills a hub at random moments while it publishes, `plan.rounds` times, and checks that nothing it
+/// acknowledged is lost. Each finished round is written to a journal file, so that an interrupted run can resume.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
@@ -66,7 +66,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         run_remaining_rounds(&story, plan, &mut subject, &mut replica, &mut journal)
     })?;
 
-    // A later kill must not have damaged what an earlier round wrote.
+    // A later kill must not have damaged what an earlier round wrote. So check again what the clients of every round
+    // were told, and the signed states (checkpoints) of the log.
     let heads = story.run_step("Verify all objects and stored checkpoints", || {
         for round in journal.rounds() {
             subject.check_nothing_lost(&mut replica, &round.heard, u64::MAX)?;

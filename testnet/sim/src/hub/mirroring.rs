@@ -24,10 +24,13 @@ use crate::environment::SimEnvironment;
 use crate::observation::HubObservation;
 
 impl Hub {
-    /// Handles a message from a peer: answers a request, or passes a response to the sync engine or the writers.
+    /// Handles a message from another simulated hub. Requests (`Ask...`) are answered. Responses go to the sync
+    /// engine, which copies other hubs' logs, or to the writer of this hub's own log. A head is a log's size and
+    /// root hash, and a note is a head with its owner's signature.
     pub(super) fn handle_peer_message(&mut self, environment: &SimEnvironment, from: HubNo, body: SimMessage) {
         let peer = from.id();
         match body {
+            // An announcement that is passed from hub to hub.
             SimMessage::Gossip(message) => self.handle_gossip(environment, from, &message),
 
             // Comparing the heads of all logs, and fetching the signed notes of those that differ.
@@ -36,7 +39,7 @@ impl Hub {
             SimMessage::AskNotes(wanted) => self.serve_notes(environment, from, &wanted),
             SimMessage::Notes(notes) => self.handle_notes(environment, from, &notes),
 
-            // Finding the leaf at which a forked log diverges.
+            // Finding the entry at which two histories of a log diverge. A malicious hub may refuse to help.
             SimMessage::AskPath(request) if !self.is_withholding() => {
                 self.serve_fork_search_request(environment, from, &request)
             }
@@ -150,8 +153,9 @@ impl Hub {
         }
     }
 
-    /// Carries out one command of the sync engine, which replicates other hubs' logs. `gossip` is the message that
-    /// caused it, if any.
+    /// Carries out one command of the sync engine in the simulation. The engine decides how to copy other hubs'
+    /// logs but does no I/O, so its commands become simulated messages and disk writes here. `gossip` is the
+    /// announcement that caused the command, if any.
     fn execute_sync_output(
         &mut self,
         environment: &SimEnvironment,
@@ -167,7 +171,8 @@ impl Hub {
             }
             SyncEngineOutput::Report { .. } => {}
 
-            // Requests become messages to the peer.
+            // Requests become messages to the peer: for its logs' latest states (heads), the signatures on those
+            // (notes), or the entries themselves.
             SyncEngineOutput::AskHeads(peer) => {
                 self.ask_checkpoint(environment, HubNo::from_hub_id(&peer));
                 let question = self.holdings.digest();
@@ -181,11 +186,12 @@ impl Hub {
                 self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
             }
 
-            // Verified data goes to the mirror, or to the writer if it is about our own log.
+            // Verified data goes to our copy of that log, or to the writer if it is about our own log.
             SyncEngineOutput::Commit(commit) => self.commit_to_mirror(environment, &commit),
             SyncEngineOutput::OwnHead { from, head, .. } => self.handle_own_head(environment, from, *head),
 
-            // Misbehaviour is reported. A fork is located, and its evidence stored and published.
+            // Misbehaviour is reported. For a fork (two signed histories of one log), find where they diverge, then
+            // store and publish the evidence.
             SyncEngineOutput::Misbehaviour { peer, what } => {
                 self.record_observation(HubObservation::Accused { peer: HubNo::from_hub_id(&peer), what });
             }

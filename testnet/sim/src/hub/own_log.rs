@@ -260,18 +260,25 @@ impl Hub {
         }
     }
 
+    /// Tells the peers about `flush`, a batch of log entries that this simulated hub has just signed. An honest hub
+    /// gossips one announcement. A malicious one (`liar`) may stay silent, or forge a second history of its log,
+    /// which the other hubs must then detect.
     fn announce(&mut self, environment: &SimEnvironment, flush: &SignedFlush) {
+        // Update the log state that this hub reports when asked.
         let checkpoint = &flush.head.signed.checkpoint;
         self.advertise_own_head(Head { size: checkpoint.size, root: checkpoint.root });
+
+        // A frozen liar pretends that its log has not grown.
         if self.liar.as_ref().is_some_and(MaliciousHub::is_frozen) {
             return;
         }
 
+        // Unless the hub forges another history, sending the true announcement is all there is to do.
         let message = self.card.create_gossip(build_announcement(self.no, flush).to_bytes());
         let other = self.liar.as_ref().and_then(|liar| liar.forge_history(self.no, flush, &mut self.random));
         let Some(other) = other else { return self.send_gossip_to_peers(environment, None, &message) };
 
-        // A forking hub releases both histories, and shows each to half of its peers.
+        // Record the forged history with the simulator, so that its checks know of the fork.
         let first = LeafIndex(other.before.size().0);
         let forks =
             environment.archive_and_detect_fork(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
@@ -279,6 +286,7 @@ impl Hub {
         let leaves = other.entries.len();
         self.record_observation(HubObservation::Released { size, leaves, forks });
 
+        // Show each history to half of the peers.
         let other = self.card.create_gossip(build_announcement(self.no, &other).to_bytes());
         for (at, peer) in self.card.peers().into_iter().enumerate() {
             let message = if at % 2 == 0 { &message } else { &other };

@@ -45,7 +45,10 @@ pub(super) fn run_selected_stages(
     options: &Options,
     results: &mut Vec<YearBenchResults>,
 ) -> Result<()> {
+    // Naming no stages selects them all.
     let is_wanted = |stage: &YearStage| options.stages.is_empty() || options.stages.contains(stage);
+
+    // Start two hubs, run the selected `stages` with all sizes divided by `divisor`, and stop the hubs.
     let mut run_stages = |topology: &Topology, stages: &[YearStage], divisor| -> Result<()> {
         let mut pair = HubPair::start(runtime, programs, topology)?;
         for stage in stages.iter().copied().filter(is_wanted) {
@@ -83,7 +86,9 @@ fn recreate_empty_consortium(programs: &Programs, directory: &Path) -> Result<To
     Ok(topology)
 }
 
-/// Runs one stage, with the sizes of `options` divided by `divisor`.
+/// Runs one workload (stage) of the benchmark that compresses a hub's year, on a publishing and a receiving hub.
+/// Returns its figures under a title that states its size. The sizes in `options` are divided by `divisor`, so that
+/// a small and a full run show how the cost grows.
 fn run_stage(
     story: &StepReporter,
     pair: &mut HubPair<'_>,
@@ -93,8 +98,12 @@ fn run_stage(
 ) -> Result<YearBenchResults> {
     let events = options.events / divisor;
     let values = options.feed / divisor;
+
+    // Round up to whole batches, and to at least one.
     let telemetry = (options.intelmq / divisor).max(1).next_multiple_of(telemetry::BATCH_EVENTS);
     let large = options.large / divisor;
+
+    // Constituents are the organisations that the hub serves.
     let constituents = options.pollers / divisor;
 
     let title = match stage {

@@ -24,19 +24,23 @@ forbid (principal, action == Action::"serve", resource)
 when { resource.originCountry == "EE" };
 "#;
 
-/// Times the situation page after a restart and after a change of policy, and then the first report.
+/// Benchmarks the console's dashboard (the situation page) when its counts over all stored objects must be made
+/// anew: after a restart, and after a change of the sharing policy. Then times the first situation report. Returns
+/// the figures, with their targets.
 pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
+    // Add the accounts that view the page, and let earlier work finish.
     let hub = pair.network.hub(RECIPIENT);
     accounts::add_staff(hub)?;
     pair.wait_until_idle(PUBLISHER)?;
 
+    // Each time includes its cause: the restart, or adopting the policy.
     let start_ms = pair.time_restart(RECIPIENT)?;
     let after_start_ms = start_ms + time_ms(|| wait_for_situation_page(pair))?;
     let adopt_ms = time_policy_change(hub)?;
     let after_policy_ms = adopt_ms + time_ms(|| wait_for_situation_page(pair))?;
     let peak_mib = pair.peak_mib(RECIPIENT)?;
 
-    // A large hub responds with 503 until it has counted.
+    // A large hub responds with 503 until it has counted its objects, so retry.
     let report_ms =
         time_ms(|| poll_until_some("the first report", DEADLINE, || pair.get(RECIPIENT, "report").map(Some)))?;
 

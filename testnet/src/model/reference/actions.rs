@@ -83,10 +83,9 @@ impl ObjectState {
         }
     }
 
-    /// Applies an action to the reference model of one object, and returns the operation that does the same at the
-    /// real hubs.
-    ///
-    /// Returns `None` if the action is not possible now; the state is then undefined.
+    /// Applies a test action, such as editing or withdrawing, to the model that predicts what hubs should serve of
+    /// one object. Returns the operation that does the same at the real hubs, so that both can be compared. Returns
+    /// `None` if the action is not possible now; the state may then be half changed, and must be discarded.
     pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
         some_if(self.can_attempt(action, situation))?;
 
@@ -94,6 +93,7 @@ impl ObjectState {
         let first = *self.current.values.keys().next()?;
 
         match action {
+            // These may be tried even after a withdrawal.
             Action::Publish => Some(self.publish_again(situation)),
             Action::Edit => self.edit(self.current.label, situation),
             Action::EditWithRed => self.add_red_value(situation),
@@ -106,11 +106,15 @@ impl ObjectState {
             Action::Comment => self.write_text(Content::Comment, Some(first), situation).map(Operation::Comment),
             Action::CaseEntry => self.add_to_case(first, situation),
             Action::FalsePositive => self.report_false_positive(first, situation),
+
+            // Taking content back: the whole object, for the given reason, or one value in it.
             Action::WithdrawError => self.withdraw("error"),
             Action::WithdrawPersonal => self.withdraw("personal-data"),
             Action::Erase => self.erase(first, situation),
             Action::EraseAtRecipient => self.erase_at_recipient(first, situation),
             Action::EraseFromCase => self.erase_from_case(situation),
+
+            // Each of these publishes a new version with one more restriction.
             Action::RaiseObject
             | Action::RaiseToRed
             | Action::RaiseValue
@@ -270,9 +274,9 @@ impl ObjectState {
         self.object.channel == Channel::Console && fits_editor && has_origin_copy
     }
 
-    /// Copies the current version with one more restriction. Actions on a single value apply to `first`.
-    ///
-    /// Returns `None` if the restriction is in place already, or the object's format or channel cannot express it.
+    /// Builds the next version of a test object with one more restriction, to check that hubs stop serving what it
+    /// no longer allows. Actions on a single value apply to `first`. Returns `None` if the restriction is in place
+    /// already, or if the object's format or the channel through which it is published cannot express it.
     fn build_stricter_version(&self, action: Action, first: Marker, situation: &Situation) -> Option<Version> {
         let Object { format, channel, partner, .. } = self.object;
         let is_misp = matches!(format, Format::Misp | Format::MispObjects);
@@ -287,16 +291,16 @@ impl ObjectState {
                 version.values.insert(first, Indicator { label, modified: version.time });
             }
 
-            // Fewer readers, or less to read.
+            // Fewer readers (only the hub `partner`), or less to read.
             Action::FewerRecipients if !version.only && channel != Channel::Api => {
                 version.only = true;
                 version.to = [partner].into();
-                // Without a change, a bundle would be the same version.
+                // Touch one value, because a STIX bundle with unchanged content would count as the same version.
                 version.values.get_mut(&first)?.modified = version.time;
             }
             Action::RemoveValue if version.values.len() > VALUES_MIN => version.drop_value(first),
 
-            // Limits in time.
+            // Limits in time: not to be released before a date, or to be destroyed by one.
             Action::Embargo if is_misp && version.embargo_until.is_none() => {
                 version.embargo_until = Some(situation.now + TERM_S);
             }

@@ -106,7 +106,9 @@ fn count_outcomes(
     outcomes
 }
 
-/// Returns what became of a published file with its `objects`, or fails if that is not an accepted outcome.
+/// Judges one file in the test that publishes a collection of sample documents. `report` is the output of
+/// publishing them all, and `objects` are what this file became. Returns a phrase for an accepted outcome, such as
+/// "equal" or a known reason for refusal, and fails on anything else.
 fn check_file(
     runtime: &Runtime,
     network: &Network<'_>,
@@ -127,13 +129,14 @@ fn check_file(
         _ => bail!("it is {} objects of the format {:?}", objects.len(), file.format),
     };
 
-    // Only the newest version of an object is compared.
+    // Hubs serve only an object's newest version, so a file that another one has replaced cannot be compared.
     let is_later_version =
         |other: &Object| other.uuid == object.uuid && other.version > object.version && other.refused.is_none();
     if report.objects.iter().any(is_later_version) {
         return Ok(REPLACED);
     }
 
+    // Compare the other hub's copy with the original file.
     runtime.block_on(check_copy(network, format, &file.path, object))
 }
 

@@ -18,7 +18,9 @@ const SCRIPT: &str = include_str!("../../../clients/rule_sets_load.py");
 /// Each set, with the name that the script knows it by.
 const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "externals.yar"), ("sigma", "set.yml")];
 
-/// Checks that YARA-X and pySigma load the rule sets that the recipient serves.
+/// Checks that the real tools YARA-X and pySigma can load the detection rules that a hub serves. The hub merges
+/// rules from all hubs into one file for each set, which must stay valid even if two hubs use the same rule name.
+/// `python` is an interpreter that has both tools.
 pub(super) fn check_rule_sets_load(
     story: &StepReporter,
     network: &Network<'_>,
@@ -29,6 +31,7 @@ pub(super) fn check_rule_sets_load(
     let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;
 
+    // Provoke that case with rules whose names are already in use.
     publish_clashing_rules(hub, &folder)?;
 
     // Download the merged sets, as a sensor would.
@@ -38,7 +41,7 @@ pub(super) fn check_rule_sets_load(
         std::fs::write(folder.join(name), runtime.block_on(client.get(&format!("feeds/rules/{target}")))?)?;
     }
 
-    // The script fails if a tool rejects one of them.
+    // The script loads each file, and exits with 0 only if the tools accept them all.
     let output =
         crate::process::run_expecting_exit_codes(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
     story.print_text(String::from_utf8_lossy(&output.stdout).trim());

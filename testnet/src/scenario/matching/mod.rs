@@ -67,19 +67,27 @@ impl MatchingScenario<'_> {
         self.indicators.iter().step_by(step)
     }
 
-    /// Returns the UUID of the object with [`HELD`].
+    /// Sets up the test of private matching, in which a hub asks whether others know a value without revealing it.
+    /// Luxembourg and Estonia publish values and offer them for such queries, and France must be unable to ask.
+    /// Returns the UUID of Estonia's object with the value [`HELD`].
     fn offer_values(&mut self) -> Result<String> {
+        // Give the role to the hubs before France in the list, and switch the feature on at the two holders.
+        // Luxembourg sets a daily quota for Estonia.
         matching::assign_matching_role(&mut self.hubs, FRANCE)?;
         self.hubs.hub(LUXEMBOURG).site.append_config("[matching]\nper_day_for = { EE = 16 }")?;
         self.hubs.hub(ESTONIA).site.append_config("[matching]")?;
         let object =
             matching::publish_matchable(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
 
+        // Each holder publishes every `stride`th test value, in its own spelling, so that their sets partly
+        // overlap.
         for (variant, (holder, stride)) in HOLDERS.into_iter().enumerate() {
             let hub = self.hubs.hub(holder);
             let values =
                 Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spelling_variant(variant)));
             matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
+
+            // The restart loads the new configuration. Austria, which will ask, then fetches the offer.
             self.hubs.restart_hub(holder)?;
             let offered = matching::refresh_offer(&mut self.hubs.network, holder, AUSTRIA)?;
             let name = &hub.site.name;
@@ -88,6 +96,7 @@ impl MatchingScenario<'_> {
                 .print_text(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
         }
 
+        // France lacks the role, and the error must say so.
         let refused = self.hubs.hub(FRANCE).command(&["match", "ask", HELD]).output()?;
         let stderr = String::from_utf8_lossy(&refused.stderr);
         ensure!(!refused.status.success() && stderr.contains("roster role"), "France can ask: {stderr}");

@@ -44,16 +44,19 @@ struct SightingScriptOutput {
     seconds: f64,
 }
 
-/// Reports sightings of `event` with PyMISP, checks that they reach its `owner`, and loads the exported rules in
-/// Suricata.
+/// Checks a hub against two real tools. A PyMISP script reports sightings ("we saw this value") of `event`, which
+/// must reach the hub `owner` that published it, but no unauthorised account. Then the intrusion detector Suricata
+/// must load the rules that the hub generates.
 pub(super) fn check_sightings_and_rules(
     story: &StepReporter,
     client: &PythonClientRunner<'_>,
     owner: &Hub<'_>,
     event: &str,
 ) -> Result<()> {
+    // Give the hub values from which to generate rules.
     publish_network_indicators(client)?;
 
+    // Three accounts: one that reports, an outsider, and a reader at the owner's hub.
     let analyst = add_account(&client.hub, "sensors@hub.example", "--kind organisation")?;
     let outsider = add_unrelated_constituent(&client.hub)?;
     let (url, ca) = api_url_and_certificate(owner);
@@ -69,6 +72,8 @@ pub(super) fn check_sightings_and_rules(
             "outsider": outsider.key,
             "owner": { "url": url, "ca": ca, "key": reader.key },
             "event": event,
+
+            // The test event's values for three TLP levels.
             "green": value("green"),
             "amber": value("amber"),
             "strict": value("strict"),

@@ -19,6 +19,7 @@ impl RenewalScenario<'_> {
         network: &mut Network<'_>,
         runtime: &tokio::runtime::Runtime,
     ) -> Result<ClientObservations> {
+        // Create an empty software token to stand in for the new device.
         let site = &self.topology.hubs[AUSTRIA];
         let new_token = self.topology.root.join(TOKEN_LABEL);
         make_token_folder(&new_token)?;
@@ -30,7 +31,8 @@ impl RenewalScenario<'_> {
         let both_tokens = old_config.replace("[keys]", "[former_keys]") + &keys;
         self.restart_with_config(network, &[&site.directory, &new_token], &both_tokens)?;
 
-        // Each rotation creates its key on the new token, while clients publish.
+        // Keys are not copied: each is replaced by a new one on the new token. Clients publish before, during and
+        // after that, and must see no interruption.
         let clients = Clients::start(runtime.handle(), site, "new-token", Box::new(|| 0));
         wait_for_more_objects(&clients)?;
         self.rotate_until_old_token_is_free(network)?;

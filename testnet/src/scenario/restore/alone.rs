@@ -13,6 +13,9 @@ use crate::topology::Topology;
 /// How long the first heartbeat after a start may take.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(60);
 
+/// Crash test for a consortium of a single hub. A restarted hub normally asks its peers before it signs again, but
+/// this one has none. Kills it `rounds` times, and checks each time that it resumes signing and has kept every
+/// earlier log entry.
 pub(super) fn run_lone_hub_crashes(
     story: &StepReporter,
     programs: &Programs,
@@ -25,14 +28,18 @@ pub(super) fn run_lone_hub_crashes(
 
         let hub = network.hub(0);
         for _ in 0..rounds {
+            // Note the entries (leaves) of its log, then crash and restart it. The only hub has the index 0.
             let before = hub.leaves(&hub.site.country)?;
             network.kill(0)?;
             network.start_stopped_hub(0)?;
 
+            // Nothing is published, but the hub's periodic heartbeat adds an entry. Wait until a new one is signed.
             network.wait_for(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
                 let signed = hub.status()?.signed_size;
                 Ok((signed > before.len() as u64).then_some(()))
             })?;
+
+            // The log may only have grown.
             ensure!(hub.leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
         }
 

@@ -17,8 +17,9 @@ const VICTIM: usize = 0;
 /// Timeout for an isolated hub's start-up check, for fork detection, and for republishing.
 const DEADLINE: Duration = Duration::from_secs(90);
 
-/// Forks one hub's log `rounds` times, and checks each time that the hub continues in a new generation and loses no
-/// object.
+/// Tests recovery from a fork, in which a hub that was restored from backup signs a second, conflicting history of
+/// its log. The hub must then continue in a new log, its next generation, and lose no object. Repeats this `rounds`
+/// times, and prints a row for each.
 pub(super) fn run_fork_recovery_rounds(
     story: &StepReporter,
     programs: &Programs,
@@ -35,9 +36,14 @@ pub(super) fn run_fork_recovery_rounds(
         ));
 
         for round in 1..=rounds as u64 {
+            // Cause the fork. `orphaned` is what the hub published on the conflicting history.
             let orphaned = fork_log(topology, network, round)?;
+
+            // Move to a new log, after which those objects must reach every hub.
             let recovery = fork_recovery::start_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
             wait_until_everywhere(network, &orphaned)?;
+
+            // The new log must itself survive a loss of data.
             check_generation_survives_loss(topology, network, round)?;
             story.print_table(&[vec![format!("{round:>3}"), name.clone(), format_recovery(&recovery)]]);
         }

@@ -78,7 +78,9 @@ pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreSce
     Ok(())
 }
 
-/// Founds a consortium of three hubs, and applies each failure in `parts` to it `rounds` times.
+/// Tests disaster recovery on a new consortium of three hubs. Applies each failure in `parts`, such as a restored
+/// or deleted disk, `rounds` times; `seed` chooses the hubs that are hit. Then checks that no hub has signed two
+/// different versions of its log.
 fn run_with_three_hubs(
     story: &StepReporter,
     programs: &Programs,
@@ -87,6 +89,8 @@ fn run_with_three_hubs(
     rounds: usize,
     seed: u64,
 ) -> Result<()> {
+    // Hubs back up private records at their peers once in each ten-minute slot. A movable clock lets the test
+    // decide when a slot ends.
     let mut programs = programs.clone();
     let clock = ShiftedClock::create_early_in_slot(&topology.root)?;
     programs.clock = Some(clock.clone());
@@ -100,7 +104,7 @@ fn run_with_three_hubs(
         run_part(&mut scenario, *part, rounds, &clock)?;
     }
 
-    // The fork comes after this check, because it signs two roots for one size on purpose.
+    // A log must have one root hash for each size. The fork test comes afterwards, because it breaks that on purpose.
     check_one_root_per_size(story, &network, topology)?;
     if parts.contains(&RestoreScenarioPart::Fork) {
         fork::run_fork_recovery_rounds(story, programs, topology, &mut network, &founded.consortium, rounds)?;
@@ -108,7 +112,8 @@ fn run_with_three_hubs(
     network.stop_all()
 }
 
-/// Applies one kind of failure `rounds` times. Does nothing for the parts that run separately.
+/// Applies one kind of failure `rounds` times to a running test network, and checks the recovery each time. Most
+/// kinds hit a random hub, and pass a title to print and the function that plays one round.
 fn run_part(
     scenario: &mut RestoreScenario<'_, '_, '_>,
     part: RestoreScenarioPart,
@@ -126,11 +131,15 @@ fn run_part(
         Deleted => {
             // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
             let victims = vec![LOSER; rounds];
+
+            // The peers must hold its backup before its disk is deleted.
             let backed_up = scenario.wait_for_backup(LOSER, clock)?;
             scenario.apply_failure_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
                 scenario.check_recovery_of_deleted_directory(victim, &backed_up)
             })
         }
+
+        // These run separately: after the other parts, or on a network of another size.
         Fork | TwoHubs | OneHub => Ok(()),
     }
 }

@@ -17,14 +17,17 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const NOTICED: &str = "another node is connected with this hub's keys";
 
 impl RestoreScenario<'_, '_, '_> {
-    /// Starts a copy of a running hub, and checks that it signs only once the first node is killed. Returns a line
-    /// for the report.
+    /// Checks what happens if a copy of the hub `victim` is started while the original runs. If both processes
+    /// (nodes) signed, the hub's log would get two conflicting histories. So the copy must wait, and take over only
+    /// once the original is killed. Returns a line with the timings, for the report.
     pub(super) fn check_second_node_takeover(&mut self, victim: usize) -> Result<String> {
+        // Publish after the backup, so that the copy starts out of date.
         let backup = self.backup(victim)?;
         let mut published = self.publish(victim)?;
         self.network.wait_until_equal()?;
 
-        // While both run, the second node must wait, and the first must go on publishing.
+        // While both run, the first must go on publishing. The second's gate, its check before signing, must report the
+        // first and stay shut.
         let site = self.create_twin(victim, &backup)?;
         let topology = Topology { hubs: vec![site], ..self.topology.clone() };
         let began = Instant::now();
@@ -33,7 +36,7 @@ impl RestoreScenario<'_, '_, '_> {
         let time_to_notice = began.elapsed();
         published.objects.extend(self.publish(victim)?.objects);
 
-        // Once the first node is dead, the second must open its gate, that is, begin to sign.
+        // Once the first node is dead, the second must begin to sign.
         self.network.kill(victim)?;
         let began = Instant::now();
         wait_for_gate(&mut second, |gate| gate == "open")?;

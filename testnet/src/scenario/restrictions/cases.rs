@@ -190,12 +190,16 @@ fn block_list_cases() -> Vec<RestrictionCase> {
     ]
 }
 
-/// The cases in which an operator decides on something that waits: a query, a publish, a review or a withdrawal.
+/// Lists test cases for whether an operator's decision survives a restore from backup. Each has the command that
+/// decides, and a probe: another command, and text whose presence in its output shows the decision's effect. The
+/// setup creates the waiting item, and reads `$ID` from JSON output at the given path. A command that begins with
+/// `LU` runs at Luxembourg's hub.
 fn decision_cases() -> Vec<RestrictionCase> {
     vec![
+        // Decline another hub's query about a value.
         RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))
             .with_setup_capturing_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
-        // Only a publish that will go out is listed with a time, which ends in `Z`.
+        // Cancel a delayed publish. Only one that will still go out is listed with a time, which ends in `Z`.
         RestrictionCase::new("publish undo $ID", Prints("publish waiting", "Z "))
             .with_setup("publish undone.json --hold 1h")
             .with_setup_capturing_id("publish waiting", "/holds/0/id")
@@ -212,6 +216,7 @@ fn decision_cases() -> Vec<RestrictionCase> {
         RestrictionCase::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
             .with_setup_capturing_id("contribution list", "/contributions/0/id")
             .allow_undo_by_restore(),
+        // Confirm the destruction of a copy that another hub has withdrawn by legal order.
         RestrictionCase::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
             .with_setup_capturing_id("LU publish confirmed.json", "/objects/0/uuid")
             .with_setup("show $ID")

@@ -35,7 +35,9 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const NOT_RELEASED: i32 = 4;
 const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
 
-/// Runs every restricting command after a backup, and checks that no restore undoes one without a warning.
+/// End-to-end test that restoring a backup never silently lifts a restriction, such as a disabled account or a
+/// blocked peer. Runs every restricting command between a backup and a restore. The restriction must survive, or
+/// the restore must tell the operator to repeat it.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = &Programs::with_keys_in_files()?;
     let story = StepReporter::new();
@@ -47,6 +49,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let count = commands::check_all_classified(programs, connected.iter().chain(&suspension).chain(&isolating))?;
     println!("Restrictions: each of the {count} commands has a case, or restricts nothing.");
 
+    // Start three hubs, with three officers to sign the member list. First test what leaves the hubs connected.
     let topology = &Topology::create_for_countries(directory, &["AT", "LU", "EE"], 3)?;
     let consortium = &founding::found_consortium(&story, programs, topology, None)?.consortium;
     let mut scenario = RestrictionsScenario::start(programs, topology, consortium)?;
@@ -59,6 +62,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         scenario.check_suspension_returns(&officers, &suspension)
     })?;
     story.run_step("Cut the hub off, and lose its data directory", || {
+        // One case needs a list that revokes Luxembourg's certificates. Here and above, 2 is the member list's
+        // version.
         let list = founding::revoke_hub_certificates(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
         fs::copy(list, scenario.directory.join("issuing.crl"))?;
         scenario.check_isolation_survives(&isolating)

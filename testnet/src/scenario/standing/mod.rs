@@ -32,8 +32,9 @@ const MEET_DEADLINE: Duration = Duration::from_secs(120);
 /// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
 
-/// Suspends, reinstates, blocks and removes hubs in a network of ten. `seed` chooses the order, and which hub is
-/// told first.
+/// End-to-end test of shutting a hub out, as after a compromise. Suspends, reinstates, blocks and removes hubs in a
+/// network of ten, and measures how soon the others disconnect. `seed` chooses the order, and which hub is told
+/// first.
 pub(crate) fn run_membership_scenario(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -43,6 +44,7 @@ pub(crate) fn run_membership_scenario(directory: &Path, seed: u64) -> Result<()>
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
+    // Officers hold the keys that sign suspensions and the member list, which starts at version 1.
     let officers = Officers { programs: &programs, topology: &topology, consortium: &founded.consortium, version: 1 };
     let ids = fetch_hub_ids(&network)?;
     let mut scenario = MembershipScenario {
@@ -100,8 +102,9 @@ struct TestSuspension {
 }
 
 impl MembershipScenario<'_, '_> {
-    /// Suspends the first hub, and checks that it gets no full session after a restart and never reads what it
-    /// missed.
+    /// Checks that restarting does not get a hub out of a suspension. Suspends the first hub, which must get only
+    /// limited connections even after a restart, and must never be able to read what was published meanwhile. Adds
+    /// how soon its peers disconnected to `disconnect_times`.
     fn check_suspension_survives_restart(
         &mut self,
         story: &StepReporter,
@@ -111,6 +114,7 @@ impl MembershipScenario<'_, '_> {
         let neighbour = 1;
         let publisher = 2;
 
+        // Suspend it, and have another hub publish an event while it is shut out.
         let suspension = self.suspend_and_await_disconnection(victim, 0, disconnect_times)?;
         let uuid = self.publish_during_suspension(publisher, victim)?;
 
@@ -204,8 +208,9 @@ impl MembershipScenario<'_, '_> {
         self.network.wait_until_connected()
     }
 
-    /// Removes hubs one by one, and checks that each stays disconnected and gets no later event. Returns the
-    /// removed hubs.
+    /// Removes several hubs from the consortium, one by one, and publishes an event after each removal. Checks that
+    /// a removed hub stays disconnected even after a restart, and gets no later event. Prints how soon the others
+    /// disconnected, and returns the indices of the removed hubs.
     fn remove_hubs(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
         let mut disconnect_times = DisconnectTimes::default();
         let mut events = Vec::new();
@@ -222,7 +227,7 @@ impl MembershipScenario<'_, '_> {
         }
         disconnect_times.print_summary(story)?;
 
-        // One event followed each removal, so a hub must lack those from its own position on.
+        // Event `n` was published just after hub `n` was removed, so that hub must lack it and all later ones.
         for &victim in &removed {
             self.check_hub_is_excluded(victim, &events[victim..])?;
         }

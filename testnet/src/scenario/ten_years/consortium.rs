@@ -39,12 +39,15 @@ pub(super) struct Consortium<'a> {
 }
 
 impl<'a> Consortium<'a> {
-    /// Founds a consortium with the commands of the guide, and starts its issuing service. It has no hubs yet.
+    /// Founds a test consortium with the commands that the guide gives to people, and starts the service that
+    /// issues certificates (the "desk"). It has no hubs yet. Fails if the founding took more manual steps than
+    /// allowed, which keeps the procedure from growing unnoticed.
     pub(super) fn found_without_hubs(
         programs: &'a Programs,
         topology: &'a Topology,
         story: &'a StepReporter,
     ) -> Result<Self> {
+        // `work` runs people's commands, and counts them and the files that they exchange.
         let work = Work::new(programs, &topology.root)?;
 
         // Each key holder works in a directory of their own: three officers, and the two certificate authorities.
@@ -55,6 +58,7 @@ impl<'a> Consortium<'a> {
         let desk_port = ports::reserve_free_port()?;
         let id = run_founding_ceremony(&work, &officers, &issuing, &root, desk_port)?;
 
+        // No hub runs yet, and there is no member list (roster).
         let network = Network::new_stopped(programs, topology, DaemonLifetime::Story);
         let mut consortium = Self {
             id,
@@ -78,7 +82,9 @@ impl<'a> Consortium<'a> {
         Ok(consortium)
     }
 
-    /// Takes over the key holders and the first `count` hubs of an unpacked release.
+    /// Continues a consortium that an earlier release founded, from its unpacked files, to test that today's tools
+    /// can still run it. Takes over its key holders (three officers and two certificate authorities), and starts
+    /// its first `count` hubs.
     pub(super) fn adopt_unpacked_release(
         programs: &'a Programs,
         topology: &'a Topology,
@@ -86,6 +92,8 @@ impl<'a> Consortium<'a> {
         count: usize,
     ) -> Result<Self> {
         let id = topology.consortium.clone().context("the archive names no consortium")?;
+
+        // Issue the next member list (roster) for this run. The "desk" is the service that issues certificates.
         let desk_port = ports::reserve_free_port()?;
         let roster_version = newest_roster_version(topology)? + 1;
         let roster = issue_adoption_roster(programs, topology, &id, roster_version, desk_port, count)?;

@@ -47,9 +47,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     timeline.consortium.network.stop_all()
 }
 
-/// Lets ten years pass, most of them with an event that a long-lived consortium must survive.
-///
-/// `finish_year(n)` lets `n` quarters pass, shares events and rotates all keys.
+/// Plays ten years of a consortium's life by moving the hubs' clock forward. Most years bring something that it
+/// must survive, such as a new member or an expiring certificate. `finish_year(n)` is the routine part of a year:
+/// it lets `n` quarters pass, shares events and rotates all keys.
 fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     // The members change.
     story.run_step("Year 1: certificates renew, and each hub rotates its keys", || timeline.run_first_year())?;
@@ -72,10 +72,12 @@ fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     })?;
     story.run_step("Year 8", || timeline.finish_year(4))?;
 
-    // The list of members runs out. The last year then makes up for the days that the short quarters left.
+    // The signed member list (roster) runs out.
     story.run_step("Year 9: the officers let the roster expire", || timeline.simulate_expired_roster())?;
     story.run_step("Year 10", || {
         timeline.finish_year(4)?;
+
+        // A test quarter is a little shorter than a real one, so add quarters until ten full years have passed.
         timeline.advance_quarters((TEN_YEARS - timeline.day) / QUARTER + 1)?;
         timeline.share_events()
     })

@@ -92,11 +92,15 @@ impl Event {
 }
 
 impl TransfersScenario<'_> {
-    /// Publishes two events under three national policies, and checks which of their layers each hub gets, and from
-    /// whom.
+    /// Checks that each policy along the way filters what crosses to another consortium. Publishes two events whose
+    /// values (layers) are restricted in different ways, and checks which layers each hub gets, and from whom.
+    /// Returns the events for later steps.
     pub(super) fn check_events_cross(&mut self) -> Result<Events> {
         let austria = self.west.hub(MEMBER);
         let luxembourg = self.west.hub(BRIDGE);
+
+        // Adopt one rule at the publishing member, and one at each bridge (the hubs that send and receive the
+        // files).
         let rules = [
             (austria, AUSTRIAN_RULE),
             (luxembourg, SENDING_BRIDGE_RULE),
@@ -108,9 +112,11 @@ impl TransfersScenario<'_> {
             run_expecting_exit_codes(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
         }
 
+        // One event starts at an ordinary member, and one at the bridge itself.
         let events =
             Events { member: self.publish_layered_event(austria)?, bridge: self.publish_layered_event(luxembourg)? };
 
+        // Check what arrived where, and print it as a table.
         let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
         rows.extend(self.check_layers(&events.member, MEMBER)?);
         rows.extend(self.check_layers(&events.bridge, BRIDGE)?);

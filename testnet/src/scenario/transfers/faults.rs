@@ -156,18 +156,23 @@ impl TransfersScenario<'_> {
         let mut item_count = count_items_sent(self.west.hub(BRIDGE))?;
 
         for n in 0..CHANGES {
+            // Make the next change. `changeable` tracks the events that may later be revised or withdrawn.
             let fault = faults.get(&n).copied();
             self.apply_change(n, fault, &mut changeable, &mut random)?;
+
+            // Crash the sending bridge just after the new event has reached it.
             if n == kill_sender_at {
                 self.west.wait_for_object(BRIDGE, &build_event(n, n).0)?;
                 self.west.network.kill(BRIDGE)?;
                 self.west.network.start_stopped_hub(BRIDGE)?;
             }
 
-            // Waiting here gives each change a file of its own.
+            // Wait until the change is written, so that each gets a file of its own. Then deliver that file, or lose,
+            // repeat or delay it.
             item_count = self.wait_for_more_items(item_count)?;
             self.deliver_with_fault(fault, &mut deliveries)?;
 
+            // Crash the receiving bridge just after a delivery.
             if n == kill_receiver_at {
                 self.north.network.kill(BRIDGE)?;
                 self.north.network.start_stopped_hub(BRIDGE)?;

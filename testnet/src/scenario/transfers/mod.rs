@@ -38,8 +38,9 @@ struct TransfersScenario<'a> {
     air_gap_tap: InspectingReceiver,
 }
 
-/// Transfers events over a bridge and an air gap, with faults on the way. `seed` chooses the files that the faults
-/// hit.
+/// End-to-end test of sharing by files with hubs outside the consortium. Events go from "west" over a bridge to the
+/// partner consortium "north", and over an air gap to the isolated hub "inside". Some files are lost, repeated or
+/// late on the way; `seed` chooses which.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let west = consortium::create_topology(directory, "west", &["AT", "LU"])?;
@@ -61,7 +62,8 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         ))
     })?;
 
-    // The scenario moves the files itself through a spool for each route, and reads copies of them through a tap.
+    // The test plays the courier. Each route has a spool, through which it moves the files, and a tap, an extra
+    // receiver with which it looks inside them.
     let mut scenario = TransfersScenario {
         story: &story,
         directory,

@@ -16,10 +16,9 @@ use crate::{fixture, matching, withdrawal};
 const FIRST_OLD: usize = 2;
 const VALUE: &str = "quiet-relay.example.org";
 
-/// Checks that hubs of earlier releases keep working in a consortium whose other hubs use a bridge and private
-/// matching.
-///
-/// There is a hub for each of `old`, or a single one with the current programs.
+/// Checks that hubs of earlier releases keep working while other members use features that they may not know: a
+/// bridge (file exchange with another consortium) and private matching (asking whether a hub knows a value). There
+/// is one such hub for each release in `old`, or a single one with the current programs.
 pub(super) fn check_old_hubs_keep_working(
     story: &StepReporter,
     current: &Programs,
@@ -27,6 +26,8 @@ pub(super) fn check_old_hubs_keep_working(
     directory: &Path,
 ) -> Result<()> {
     let old = if old.is_empty() { std::slice::from_ref(current) } else { old };
+
+    // The western consortium has two current hubs, followed by the old ones. The north is its partner.
     let countries = Vec::from_iter(COUNTRIES.iter().take(FIRST_OLD + old.len()).map(|(country, _)| *country));
     let west_topology = consortium::create_topology(directory, "west", &countries)?;
     let north_topology = consortium::create_topology(directory, "north", &["FI", "SE"])?;
@@ -40,6 +41,8 @@ pub(super) fn check_old_hubs_keep_working(
     // Use each new feature beside the old hubs.
     let imported = exchange_events(&mut west, &mut north, &countries, directory)?;
     check_match_leaves_old_hubs_unchanged(&mut west, &countries, directory)?;
+
+    // The north takes its event back, which every western hub that knows withdrawals must honour.
     withdrawal::withdraw(north.hub(MEMBER), &imported, "error", "a false positive")?;
     wait_for_withdrawal_where_supported(&mut west, &imported)?;
 

@@ -25,8 +25,9 @@ const CONFIRMATION_SECONDS: i64 = 61;
 /// The variable with a value that the release sent in a patch while one hub was stopped.
 const MISSED_VALUE: &str = "missed-value";
 
-/// Unpacks a release into `root`, and checks that its hubs connect, catch up, publish and pass an audit with the
-/// `current` programs.
+/// Checks that today's programs can run on an earlier release's data. Unpacks the hubs archived in `release` into
+/// `root`, and starts them with the `current` programs. They must connect, catch up, publish, and pass an audit of
+/// their logs.
 pub(super) fn check_release_data(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
     let unpacked = UnpackedRelease::create(current, release, root)?;
     let missed = unpacked.variable(MISSED_VALUE).map(str::to_owned);
@@ -34,9 +35,11 @@ pub(super) fn check_release_data(story: &StepReporter, current: &Programs, relea
     let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
 
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
+
+    // Count the log entries (leaves) at the start, for the printed summary.
     let stored_leaves = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
 
-    // The archived roster has the ports of another machine.
+    // The archived member list (roster) has the ports of another machine, so the hubs need a new one to connect.
     let roster = issue_roster_with_local_ports(&programs, &topology, consortium)?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
     network.wait_until_connected()?;
@@ -47,6 +50,7 @@ pub(super) fn check_release_data(story: &StepReporter, current: &Programs, relea
         story.print_text("The update that one hub had missed is at every hub.");
     }
 
+    // New events must reach every hub.
     for n in 0..topology.hubs.len().min(PUBLISHERS_MAX) {
         check_new_event_spreads(&mut network, n, root)?;
     }

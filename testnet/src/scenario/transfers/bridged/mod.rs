@@ -62,9 +62,10 @@ struct BridgedScenario<'a> {
     events: BTreeSet<String>,
 }
 
-/// Connects two consortia by a bridge, and checks that restrictions in the west take effect in the north.
-///
-/// Runs `only` some parts, or all. The north runs the programs in `partner`, if given.
+/// End-to-end test that restrictions, such as a withdrawal, reach a partner consortium. Links "west" and "north" by
+/// bridges, the hubs that exchange files. After each restriction in the west, a northern hub must serve the same as
+/// a western one. Runs `only` some parts, or all if that is empty. `partner` may hold another release's programs
+/// for the north.
 pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let partner = partner.map(Programs::from_directory).transpose()?;
@@ -78,6 +79,8 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
             directory,
             west: Consortium::start("west", &programs, &west)?,
             north: Consortium::start("north", partner.as_ref().unwrap_or(&programs), &north)?,
+
+            // An extra receiver, through which the test looks inside transfer files.
             tap: InspectingReceiver::create(directory, "tap")?,
             events: BTreeSet::new(),
         };

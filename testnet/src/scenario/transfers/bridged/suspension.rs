@@ -16,6 +16,8 @@ impl BridgedScenario<'_> {
     /// it sends withdrawals but no events, until it is reinstated.
     pub(super) fn check_officer_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
+
+        // Send one event across now, to have something to withdraw later.
         let earlier = self.publish_across_bridge(BRIDGE, "before the suspension")?;
 
         // Stopping releases keeps this event at the bridge until the suspension is in force.
@@ -30,7 +32,8 @@ impl BridgedScenario<'_> {
         let own = self.publish(bridge, "during the suspension")?;
         wait_for_paused_transfer(&mut self.west, |hub| consortium::outgoing_status(hub, "north"))?;
 
-        // Files are imported in order, so the events would have arrived before this withdrawal.
+        // Withdrawals must still cross. Files are imported in order, so once this one has arrived, a leaked event
+        // would have arrived too.
         withdraw(bridge, &earlier, "error", "exercise")?;
         self.north.wait_for_withdrawal(&earlier)?;
         for uuid in [&waiting, &own] {
