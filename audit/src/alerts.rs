@@ -215,11 +215,16 @@ const fn step_name(step: AlertStep) -> &'static str {
     }
 }
 
-/// Describes in one sentence a step that the hub `logged_by` recorded.
+/// Returns one sentence for the timeline of an alert, such as "(hub) acknowledges the alert". `step` is an event
+/// that the hub `logged_by` wrote into its own log. An early warning is an alert that is passed on to the EU-level
+/// networks; it goes through the same steps under another name.
 fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable) -> String {
     let LoggedAlertStep { share, release, .. } = step;
     let hub = names.long_name(logged_by);
     let object = if share.warning.is_some() { "the early warning" } else { "the alert" };
+
+    // A claim to have sent something should be backed by a release, the logged decision to share it. This suffix
+    // warns the reader where that backing is lacking.
     let evidence = describe_release_caveat(*release);
 
     let has_no_recipients = release.is_some_and(|release| !release.has_recipients);
@@ -227,16 +232,21 @@ fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable
     let other_hub = share.hub.filter(|other| other != logged_by);
 
     match (share.step, other_hub) {
+        // An alert that went to no other hub was issued, but not sent.
         (AlertStep::Sent, _) if has_no_recipients => {
             format!("{hub} issues {object}{evidence}")
         }
         (AlertStep::Sent, _) => format!("{hub} sends {object}{evidence}"),
         (AlertStep::Updated, _) => format!("{hub} updates {object}{evidence}"),
         (AlertStep::Cleared, _) => format!("{hub} gives the all-clear for {object}{evidence}"),
+
+        // Both sides log an acknowledgement: the hub that gives it, and the hub that receives it.
         (AlertStep::Acknowledged, None) => format!("{hub} acknowledges {object}"),
         (AlertStep::Acknowledged, Some(other)) => {
             format!("{hub} receives the acknowledgement of {object} by {}", names.long_name(&other))
         }
+
+        // The channel's name was chosen by the audited hub, so make it safe to print.
         (AlertStep::Delivered, _) => {
             format!(
                 "{hub} delivers {object} to `{}`",

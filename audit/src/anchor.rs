@@ -116,7 +116,9 @@ fn list_sizes_descending(votes: &BTreeMap<String, u64>) -> Vec<u64> {
     sizes
 }
 
-/// Counts the confirmations of `log` by the witnesses of a policy file.
+/// Computes how many entries of `log` enough witnesses have confirmed. A witness is another hub that has vouched
+/// for the log's content, and the auditor's policy file says which combinations of them suffice. For example, if
+/// any two suffice and three have confirmed 90, 70 and 40 entries, the result is 70.
 fn tally_by_policy(
     log: &LogReplay,
     replays: &ReplaysByLog,
@@ -126,6 +128,7 @@ fn tally_by_policy(
     // Each witness votes for the number of log entries that it has confirmed.
     let votes = collect_witness_votes(log, replays, policy);
 
+    // A policy that is satisfied by nobody at all accepts the whole log.
     let needs_no_witness = policy.is_quorum(&BTreeSet::new());
     let confirmed_size = if needs_no_witness {
         log.listed.size.0
@@ -134,6 +137,8 @@ fn tally_by_policy(
         list_sizes_descending(&votes).into_iter().find(|size| has_quorum_at(*size, &votes, policy)).unwrap_or(0)
     };
 
+    // The report shows how many other Member States there are. It shows no number of votes needed, since a policy
+    // file can ask for particular witnesses.
     let state_count = list_other_states(log, chain).len();
     ConfirmationTally {
         demand: "policy file".to_owned(),

@@ -78,7 +78,9 @@ fn find_bundle_root(members: &[BundleArchiveEntry]) -> Result<String, ArchiveErr
     Ok(root.to_owned())
 }
 
-/// Lists the path, offset and size of each regular file in a tar archive, without reading its content.
+/// Lists the path, offset and size of each regular file in a tar archive, without reading its content, so that
+/// files can later be read in place. The archive comes from the audited party and is not trusted: it is refused if
+/// it is damaged or has too many entries.
 fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveError> {
     let archive_size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
 
@@ -87,14 +89,19 @@ fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveErr
     let mut archive = tar::Archive::new(BudgetedFileReader { file, budget: &budget });
 
     let mut members = Vec::new();
+
+    // Where the last good entry ended, so that an error can say where the damage begins.
     let mut entry_end = 0;
     for (count, entry) in archive.entries_with_seek().map_err(|_| ArchiveError::Damaged(0))?.enumerate() {
         let entry = entry.map_err(|_| ArchiveError::Damaged(entry_end))?;
+
+        // This header has been read. Refill the budget for the next one.
         budget.set(HEADER_BYTES_MAX);
         if count == ENTRIES_MAX {
             return Err(ArchiveError::TooMany);
         }
 
+        // Fails if the entry claims to reach past the end of the archive.
         entry_end = find_entry_end(&entry, archive_size)?;
 
         // Directories and links have no content to audit.

@@ -66,7 +66,9 @@ impl<'s> Bundle<'s> {
         Ok((Self { source, manifest, digest, signature }, found))
     }
 
-    /// Opens a bundle, and checks that its files are exactly those of its manifest. Reports progress to `observer`.
+    /// Opens a bundle, the set of files that a hub exports for its auditor. The bundle's manifest lists each file
+    /// with its hash; opening fails if a listed file is missing or altered, or if a bundle file is not listed.
+    /// Since this reads every file, it reports progress to `observer`.
     pub(crate) fn open_with_progress(
         source: &'s dyn BundleSource,
         observer: Option<ProgressObserver<'_>>,
@@ -74,6 +76,7 @@ impl<'s> Bundle<'s> {
         let (bundle, present_paths) = Self::read_manifest(source)?;
         let progress = StageProgress::new(observer, ReplayStage::Files, bundle.manifest.files.len() as u64);
 
+        // Collect the missing files before failing, so that the error can say how many there are.
         let mut missing = Vec::new();
         for BundledFile { path, .. } in &bundle.manifest.files {
             progress.advance(1);
@@ -81,6 +84,8 @@ impl<'s> Bundle<'s> {
                 // Reading a file verifies its digest.
                 bundle.read(path)?;
             } else {
+                // Links are not followed, so a file below one only seems to be missing. That gets an error of its
+                // own.
                 check_no_linked_parent(path, &present_paths)?;
                 missing.push(path.clone());
             }

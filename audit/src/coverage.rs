@@ -16,7 +16,9 @@ use crate::replicas::{Replica, Replicas};
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
-/// Reports missing parts of the logs in scope, and stale logs.
+/// Checks that the auditor was given all of each log under audit, since a hub could hide an entry by cutting its
+/// export (bundle) short. Each gap is added to `findings`. `replicas` has the copies of each log from all bundles,
+/// and `replays` the result of verifying each log.
 pub(crate) fn check_coverage(
     cx: &ReplayContext<'_>,
     replicas: &Replicas<'_>,
@@ -24,13 +26,16 @@ pub(crate) fn check_coverage(
     findings: &mut Findings,
 ) {
     for (log, origin) in &cx.scope.logs {
+        // Hubs mirror each other's logs, so there may be several copies. The longest shows how far the log goes.
         let Some(longest) = replicas.longest(log) else {
             findings.of_bundle(Verdict::Incomplete, format!("log {origin} is in scope, and no bundle has it"));
             continue;
         };
 
+        // A mirror is not enough: only the owner's export has the private records.
         report_missing_own_bundle(cx, log, replays, findings);
 
+        // A log that could not be verified gives nothing to compare.
         let Some(replay) = replays.get(log) else { continue };
 
         // Signed data may prove that this log, or a log that its hub has seen, is longer than our copy.
@@ -41,6 +46,7 @@ pub(crate) fn check_coverage(
         }
     }
 
+    // Finally, report logs whose newest signature is too old.
     report_stale_logs(cx, replicas, replays, findings);
 }
 
@@ -201,20 +207,23 @@ fn check_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String
     ))
 }
 
-/// Checks that the bundles hold as much of each other hub's log as this hub says it has seen, since a shortened
-/// copy could hide a fork. Returns one message for each log that falls short.
+/// Checks that the auditor's copies (replicas) of other hubs' logs are as long as the hub of `replay` says it has
+/// seen. If it logged seeing 500 entries of a log and the exports hold only 400, the missing part could hide a
+/// fork, which is a second, conflicting history. Returns one message for each log that falls short.
 fn check_replica_sizes(
     cx: &ReplayContext<'_>,
     replay: &LogReplay,
     replicas: &Replicas<'_>,
     replays: &ReplaysByLog,
 ) -> Vec<String> {
+    // Only a hub that made an export itself is expected to supply the logs that it has seen.
     if !replay.listed.own {
         return Vec::new();
     }
 
     let mut faults = Vec::new();
     for (log, &confirmed_size) in &replay.records.reported_sizes {
+        // A copy in any export will do. If there is none, zero entries are available.
         let needed = required_replica_size(log, confirmed_size, replays);
         let available = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
         if available >= needed {

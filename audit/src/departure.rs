@@ -74,7 +74,10 @@ impl DisposalTracker {
         }
     }
 
-    /// Compares the hub's final declaration with its per-object statements. `has_gaps` is true if the bundle lacks some of them.
+    /// Checks what a hub that leaves the consortium says about the objects that it received from others. Its
+    /// overall declaration must agree with the statements that it logged for each object. `has_gaps` is true if the
+    /// auditor lacks some of these. Returns how many objects were destroyed, kept or never accounted for, and each
+    /// fault with its severity.
     pub(crate) fn check_declaration(
         &self,
         declared: DestructionStatus,
@@ -96,6 +99,8 @@ impl DisposalTracker {
             faults.push((verdict, message));
         }
 
+        // A contradiction, such as declaring everything destroyed after keeping a copy, is reported only if all
+        // statements are at hand.
         if !has_gaps && let Some(message) = describe_contradiction(declared, kept) {
             faults.push((Verdict::Invalid, message));
         }

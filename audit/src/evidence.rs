@@ -102,10 +102,12 @@ pub fn chain_of_any_file(bytes: &[u8]) -> Result<RosterChain, String> {
         .map_err(|error| format_error(&error))
 }
 
-/// Verifies evidence that a hub signed two histories of its log, with the keys that the rosters in `chain` list.
+/// Verifies evidence that a hub signed two conflicting histories of its append-only log (a fork). The hub's keys
+/// are taken from `chain`, the verified versions of the member list (roster), so the file need not be trusted.
 ///
 /// Malformed or invalid evidence is not an error: the report then says why nothing is proven.
 pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
+    // Every outcome builds on this report, which identifies the file by its hash and claims nothing yet.
     let file = HEXLOWER.encode(&Sha256::digest(bytes));
     let unproven =
         EvidenceReport { file, proven: false, reason: None, log: None, checkpoints: Vec::new(), common: None };
@@ -131,6 +133,8 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         domain: hub.domain.clone(),
     });
 
+    // If the proof holds, report the two signed states of the log that conflict, and their common part if that is
+    // known. Otherwise report who was accused, and why the proof failed.
     match membership::verify_fork_evidence(chain, &share) {
         Ok(fork) => EvidenceReport {
             proven: true,

@@ -140,7 +140,8 @@ impl RetainedLogRecords {
         Self { keep, ..Self::default() }
     }
 
-    /// Records the RELEASE at index `leaf`, if the query needs it.
+    /// Remembers a release, a hub's logged decision to share an object, so that the auditor can query it later.
+    /// `leaf` is its position in the log, `share` names the object, and `table` says which hub may get which part.
     pub(crate) fn record_release(
         &mut self,
         leaf: u64,
@@ -148,6 +149,8 @@ impl RetainedLogRecords {
         share: &ReleaseShare,
         table: &CheckedDecisionTable<'_>,
     ) {
+        // Logs can be large, so keep only what the query needs: every release without its reasons, the releases of
+        // one object with their reasons, or nothing.
         let reasons = match self.keep {
             RetainedData::Releases => None,
             RetainedData::Object(uuid) if uuid == share.uuid => Some(Box::new(ReleaseReasons::from_table(table))),
@@ -155,9 +158,14 @@ impl RetainedLogRecords {
         };
 
         let audit = table.audit;
-        // A release without views reached nobody, whatever its decisions permit.
+        // Work out how much each recipient got. Views are the filtered copies that were sent: without any,
+        // the release reached nobody, whatever its decisions permit.
         let portions = if share.views == 0 { Vec::new() } else { self.build_portions(audit) };
+
+        // Many releases name the same recipients, so equal sets share one allocation.
         let named = intern(&mut self.hub_sets, audit.named.clone());
+
+        // A release that gives an earlier object to further hubs also records who approved that.
         let history = if audit.is_history() { HistoryRecord::of_table(table.bytes).map(Box::new) } else { None };
 
         self.releases.push(ReleaseFacts {

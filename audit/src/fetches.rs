@@ -10,22 +10,26 @@ use crate::log::{LogReplay, ReplaysByLog};
 use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
-/// Checks every logged attachment download (Fetch record), and adds it to the object's history in the report.
+/// Checks that hubs served large attachments only to hubs with which they had been shared. Each logged download
+/// (fetch) is matched with a release, the logged decision to share the file. Violations go into `results`. Matched
+/// downloads are added to the object's history in the report, and to `replays` for later queries.
 pub(crate) fn check_and_record_fetches(
     cx: &ReplayContext<'_>,
     replays: &mut ReplaysByLog,
     results: &mut ReplayAccumulator,
 ) {
+    // Without a verified member list, the hubs cannot be identified.
     let Some(names) = cx.chain.as_ref().map(HubNameTable::from_chain) else { return };
 
     let mut events = Vec::new();
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
+            // Find the log and position of the release behind this download. The call reports any fault itself.
             let Some((release_log, release)) = check_fetch(replay, fetch, replays, &names, results) else { continue };
             results.journeys.add_step_for_leaf(&release_log, release, build_journey_step(owner, fetch, &names));
 
-            // Queries may use only leaves that a valid checkpoint covers.
+            // Queries may use only log entries that the hub has validly signed.
             if fetch.leaf < replay.records.signed_size {
                 events.push((*log, release_log, build_served_event(owner, fetch, release)));
             }

@@ -60,7 +60,9 @@ pub struct BitFlip {
     pub bit: u8,
 }
 
-/// Replays the bundle untouched twice, then once for every flip.
+/// Tests the audit itself: changing a single bit of a hub's export (bundle) must change the verdict.
+/// Runs the audit, `replay`, twice on the untouched bundle and then once for every flip. Returns how often
+/// each verdict occurred, and which flips went unnoticed.
 ///
 /// # Errors
 /// Returns a [`FlipError`] if the bundle is unreadable or already invalid, or if the two unmodified replays differ.
@@ -69,12 +71,15 @@ pub fn flip_test(
     plan: FlipTestPlan,
     replay: &mut dyn FnMut(&dyn BundleSource) -> Report,
 ) -> Result<FlipReport, FlipError> {
+    // Work on a copy in memory. The two extra files are the manifest (the list of file hashes) and its signature.
     let mut memory = InMemoryBundle::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX)?;
     if plan.resealed {
-        // Remove the signature: it would detect every change, so the content checks would go untested.
+        // Resealing imitates a forger who also corrects the hash in the manifest. The manifest's signature would
+        // detect every such change and leave the content checks untested, so remove it.
         memory.0.remove(SIGNATURE_PATH);
     }
 
+    // The verdict to compare with. This fails if the bundle is already invalid, or if the two runs disagree.
     let untouched = replay_baseline(&memory, replay)?;
 
     // Flip one bit at a time. A flip that leaves the verdict unchanged went unnoticed.
@@ -111,7 +116,8 @@ fn replay_baseline(
     Ok(untouched)
 }
 
-/// Chooses the bits to flip: some in every file, then more anywhere until the plan's minimum is reached.
+/// Chooses which bits to corrupt when testing that an audit notices damaged files: some in every file, then more
+/// anywhere until there are `plan.flips`. The same seed gives the same choice, so a failure can be reproduced.
 fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
     let mut flips = BTreeSet::new();
@@ -128,7 +134,8 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
         }
     }
 
-    // Cap the number of flips, because a tiny bundle may have fewer bits than requested.
+    // Top up with random bits. Ask for at most half of all bits (four per byte): the set ignores repeats,
+    // so with tiny files the loop might otherwise never end.
     let total_bytes: u64 = files.iter().map(|(_, len)| len).sum();
     let target = plan.flips.min(total_bytes * 4);
     while (flips.len() as u64) < target {

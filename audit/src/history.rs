@@ -100,7 +100,9 @@ fn find_end_of_records(hub: &HubEntry, opened: &BTreeSet<LogId>, replays: &Repla
 }
 
 impl AuditHistory {
-    /// Joins the replayed logs into one history. `opened` lists the logs whose private records are available.
+    /// Joins the separately verified logs of all hubs into one history, from which the auditor learns who got an
+    /// object and what became of each copy. `opened` lists the logs whose private records, such as sharing
+    /// decisions, the auditor has. `partners` holds the histories of other consortia.
     pub(crate) fn from_replays(
         chain: RosterChain,
         policies: BundleSet,
@@ -109,7 +111,11 @@ impl AuditHistory {
         transfers: TransferLedger,
         partners: Vec<Self>,
     ) -> Self {
+        // Silence means something only where we have all of a hub's records, so note for which hubs we do.
         let complete = find_hubs_with_complete_records(&chain, opened, &replays);
+
+        // A recipient logs a receipt or an erasure in its own log. Regroup such events under the sender's log, next
+        // to the entries that they are about.
         let mut events = take_events_by_target_log(&mut replays);
 
         let mut logs = BTreeMap::new();
@@ -230,8 +236,9 @@ impl AuditHistory {
         }
     }
 
-    /// Updates each recipient's copy with the withdrawals, receipts and erasures of one view (an object as filtered
-    /// for some recipients). `view` is its index in the sender's `log`, and `tlp` its confidentiality label.
+    /// Works out what became of a shared object at each recipient, by applying the logged withdrawals, receipts and
+    /// erasures to `copies`. An object is sent as one or more views, each filtered for a group of recipients. This
+    /// call handles the view at index `view` of the sender's `log`, whose confidentiality label is `tlp`.
     fn apply_view_events<'h>(
         &self,
         copies: &mut BTreeMap<HubId, RecipientCopy<'h>>,
@@ -243,13 +250,14 @@ impl AuditHistory {
         for event in log.effective_events(view) {
             match event.kind {
                 LeafEventKind::Withdrawn(reason, _) => {
-                    // A withdrawal affects every recipient of the view.
+                    // The sender took the view back, which affects everyone to whom it was addressed.
                     for copy in copies.values_mut().filter(|copy| log.may_receive(view, &copy.hub)) {
                         copy.mark_withdrawn(event.time, reason);
                     }
                 }
                 LeafEventKind::Received(..) => {
                     // A receipt proves that the hub has a copy, even if it was never meant to get one.
+                    // In that case add the copy, with an unknown number of parts, and flag it.
                     let copy = copies.entry(event.by).or_insert_with(|| self.new_copy(release, event.by, tlp, None));
                     if !log.may_receive(view, &event.by) {
                         copy.mark_misdelivered(tlp);

@@ -83,8 +83,9 @@ struct LogReplayer<'a, 'c> {
 }
 
 impl<'a, 'c> LogReplayer<'a, 'c> {
-    /// Prepares the replay of a log, after checking the manifest in its first leaf against the bundle and the
-    /// roster.
+    /// Prepares to verify (replay) one log of a hub's export, entry by entry. A log's first entry is its manifest,
+    /// which states the log's identity and keys. Fails if that is unreadable, or contradicts the export's own
+    /// description of the log (`listed`) or the consortium's member list.
     fn start(
         cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
@@ -112,6 +113,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             }
         }
 
+        // Begin with an empty Merkle tree and no verified signatures. Both grow as the entries are read.
         let tree = TreeBuilder::new(bundle, paths);
         let listed = listed.clone();
         Ok(Self {
@@ -153,7 +155,10 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         self.into_replay(&checkpoint, records.run_whole_log_checks()?)
     }
 
-    /// Replays the `width` leaves in file `number`, and verifies those of the remaining `checkpoints` that they reach.
+    /// Verifies the next file of a log: file `number`, which holds `width` entries (at most 256). Each entry is
+    /// added to the Merkle tree that we rebuild, and its content is checked by `records`. `checkpoints` yields the
+    /// paths of the hub's signatures over the tree, smallest tree first; those that this file reaches are consumed
+    /// and verified.
     fn replay_leaf_file(
         &mut self,
         number: u64,
@@ -167,17 +172,21 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         if leaves.len() as u64 != width {
             return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
         }
+
+        // An entry only commits to its record. The records themselves are in a companion (sidecar) file, if any.
         let sidecar = self.read_sidecar(number, width)?;
 
+        // Take each entry both decoded, for checking, and as raw bytes, for hashing.
         for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
             self.tree.append(raw)?;
             self.verify_reached_checkpoints(checkpoints)?;
 
-            // The sidecar file holds the record that the leaf commits to.
+            // `position` counts within this file, and `index` within the whole log.
             let index = number * TILE_WIDTH + u64::from(position);
             let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
             records.check_leaf(index, leaf, item, &self.tree)?;
 
+            // A valid signature that ends at this entry vouches for everything so far.
             if self.is_newest_checkpoint_at(index + 1) {
                 records.mark_signed_up_to(index + 1);
             }
@@ -248,7 +257,9 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         Ok(checkpoint)
     }
 
-    /// Verifies that a checkpoint is signed with both keys valid at its time, and covers exactly the leaves read so far.
+    /// Verifies the checkpoint at `path`: a hub's signed statement of its log's size and root hash. It must be
+    /// signed with both of the hub's keys that were valid at its time, and cover exactly the entries read so far.
+    /// If so, it becomes the newest verified checkpoint. One made with replaced keys is set aside without an error.
     fn verify_checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
         let note_error = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
         let bytes = self.bundle.require(path)?;
@@ -266,6 +277,8 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             }
             signed => signed.map_err(note_error)?,
         };
+
+        // Likewise if the signatures fit the stated time, but the log has already moved on to newer keys.
         if self.extends_with_superseded_keys(time) {
             self.ignored_checkpoint = Some(bytes);
             return Ok(());

@@ -19,8 +19,10 @@ use crate::finding::Findings;
 use crate::formatting::format_error;
 use crate::verdict::Verdict;
 
-/// Verifies a bundle's rosters (the signed versions of the member list) in order, each against those before it.
-/// Stops at the first missing version. Returns `None` if there is no roster, or one is invalid.
+/// Verifies the rosters in a hub's export, and returns them as a chain. A roster is a signed version of the member
+/// list: the first must match the trusted `consortium` id, and each later one is verified against those before it.
+/// A missing version ends the chain early. Returns `None` if there is no roster or one is invalid; `findings` is
+/// told why.
 pub(crate) fn verify_rosters(
     bundle: &Bundle<'_>,
     consortium: &ConsortiumId,
@@ -32,12 +34,14 @@ pub(crate) fn verify_rosters(
             Some(chain) => RosterVersion(chain.current().version().0 + 1),
             None => RosterVersion(0),
         };
-        // Conflicting rosters sort right after the first roster of their version, so they do not trigger this gap check.
+        // Paths sort by version, so a path beyond the expected one means that a version was skipped.
+        // A rival roster of the version just read sorts before the expected path, and is not taken for a gap.
         if path > roster_path(next).as_str() {
             findings.of_bundle(Verdict::Incomplete, format!("roster version {next} is not in the bundle"));
             break;
         }
 
+        // Verify this roster and append it. One bad roster discredits the whole chain.
         match extend_chain(bundle, path, consortium, chain.take()) {
             Ok(longer) => chain = Some(longer),
             Err(reason) => {

@@ -57,7 +57,9 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
     periods
 }
 
-/// Starts and ends membership periods, so that the `ongoing` ones are exactly the `listings` of `roster`.
+/// Advances the timeline of who was a member when, by one version of the member list (`roster`), whose entries are
+/// `listings`. `ongoing` maps each entry that is still current to its index in `periods`. An entry includes the
+/// status, so suspending a hub ends its "active" period and starts a "suspended" one.
 fn start_and_end_periods(
     periods: &mut Vec<MembershipPeriod>,
     ongoing: &mut BTreeMap<MemberListing, usize>,
@@ -91,11 +93,13 @@ fn root_listing(roster: &VerifiedRoster) -> MemberListing {
     MemberListing { kind: MemberKind::Root, country: None, name: "root CA".to_owned(), status: "active", roles }
 }
 
-/// Lists a roster's hubs, associates and officers. Only hubs can have another status than active.
+/// Flattens a roster, the consortium's signed member list, into uniform rows for the auditor's report. Names and
+/// roles that are free text are made safe to print. Only hubs can have another status than active.
 fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
     let body = roster.body();
     let mut listings = Vec::new();
 
+    // Hubs are the national nodes that exchange data.
     for hub in &body.hubs {
         let roles: Vec<String> = hub.roles.iter().map(|role| sanitise_for_terminal(role)).collect();
         listings.push(MemberListing {
@@ -107,6 +111,7 @@ fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
         });
     }
 
+    // Associates are members without a hub, such as a coordinator or an auditor.
     for associate in &body.associates {
         listings.push(MemberListing {
             kind: MemberKind::Associate,
@@ -117,6 +122,7 @@ fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
         });
     }
 
+    // Officers hold the keys that sign the roster. They are listed under their role, without a country.
     for officer in &body.officers {
         listings.push(MemberListing {
             kind: MemberKind::Officer,

@@ -96,7 +96,10 @@ impl PartnerAgreements {
         self.chains.insert(consortium, long);
     }
 
-    /// Returns the partner entry with the highest TLP ceiling that permits transfers between the hub and `consortium`.
+    /// Finds the agreement that allowed a hub to exchange data with another `consortium` at the time of `transfer`,
+    /// or says why there was none. Agreements are entries in the member list (roster), of which several versions
+    /// may apply. The hub gets the benefit of the doubt: the entry that allows the most confidential data (the
+    /// highest TLP ceiling) wins.
     pub(crate) fn find_permitting_agreement(
         &self,
         transfer: &TransferContext,
@@ -113,16 +116,19 @@ impl PartnerAgreements {
             return Err("the roster lists no such partner");
         }
 
+        // An agreement names the one hub that may deal with the partner.
         candidates.retain(|(_, partner)| partner.hub == transfer.hub);
         if candidates.is_empty() {
             return Err("the roster names another hub for that partner");
         }
 
+        // The same roster must list that hub as fit for the job.
         candidates.retain(|(roster, partner)| partner.check(roster.body()).is_ok());
         if candidates.is_empty() {
             return Err("the hub is not active, or its roles do not allow this link type (bridge or air gap)");
         }
 
+        // The agreement must not have ended, except within a short grace period before the transfer.
         let mut entries: Vec<&Partner> = candidates.into_iter().map(|(_, partner)| partner).collect();
         entries.retain(|partner| partner.is_in_force(UnixSeconds(transfer.time.saturating_sub(GRACE_SECONDS))));
         entries.into_iter().max_by_key(|partner| partner.ceiling).ok_or("the agreement had ended")

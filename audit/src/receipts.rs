@@ -33,7 +33,9 @@ pub(crate) fn check_receipts(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog,
     }
 }
 
-/// Returns whether the sender's release decision permits a receipt. Adds a finding if it provably does not.
+/// Checks that a hub got only what the sender decided to give it. In `receipt`, the `receiver` states that it got
+/// the data of one entry in the `sender`'s log; the sender's own decision (RELEASE) says who may have that data.
+/// Returns whether the decision permits it. Otherwise adds a finding if a fault can be proven.
 fn check_receipt(
     cx: &ReplayContext<'_>,
     sender: &LogReplay,
@@ -41,24 +43,29 @@ fn check_receipt(
     receipt: &Receipt,
     findings: &mut Findings,
 ) -> bool {
+    // The outer option says whether a decision covers the entry, the inner whether its recipients are known.
     match sender.records.recipients.get(&receipt.index) {
-        // The sender's decision lists who may get this entry.
+        // The receiver is among the intended recipients.
         Some(Some(hubs)) if hubs.contains(&receiver.hub) => return true,
+
+        // It is not, so the data went astray.
         Some(Some(_)) => {
             report_invalid_receipt(receiver, receipt, "its RELEASE does not give this view to that hub", findings)
         }
 
-        // No decision covers the entry. That is proven only if the sender's bundle hides no record.
+        // No decision covers the entry. That is proven only if the sender has shown us all its records.
         None if receipt.accepted && sender.records.unopened_count == 0 => {
             report_invalid_receipt(receiver, receipt, "this leaf is not a view of any RELEASE", findings);
         }
 
-        // The recipients are unknown, which matters only if the bundle should have shown them.
+        // The recipients are unknown, which matters only if the sender's export should have shown them.
         _ if receipt.accepted && proves_omitted_record(cx, sender, &receiver.hub, receipt) => {
             let message =
                 format!("{} logged it as received, and its record was left out of the bundle", receiver.domain);
             findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, message);
         }
+
+        // Nothing can be proven either way.
         _ => {}
     }
     false

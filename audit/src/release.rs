@@ -60,7 +60,10 @@ impl ReleaseEvaluation {
     }
 }
 
-/// Verifies a RELEASE against its auditor-only part, which contains the table of policy decisions.
+/// Repeats a hub's logged decision to share an object (a RELEASE), to see whether it followed the rules in
+/// `policies`. `share` is the record, and `audit` its auditor-only table of who may get which part, with the facts
+/// behind each decision. `origin` is the deciding hub, and `chain` the verified member lists (rosters). Returns all
+/// faults found, together with what later checks need.
 pub(crate) fn evaluate_release(
     index: LeafIndex,
     leaf: &Leaf,
@@ -70,6 +73,7 @@ pub(crate) fn evaluate_release(
     chain: Option<&RosterChain>,
     policies: &BundleSet,
 ) -> ReleaseEvaluation {
+    // Without a readable table, there is nothing to repeat.
     let Some(bytes) = audit else {
         let fault = "the decision table of this RELEASE is not shown".to_owned();
         return ReleaseEvaluation::without_table(index, share, Verdict::Incomplete, fault);
@@ -97,6 +101,8 @@ pub(crate) fn evaluate_release(
 
     let description = describe_table(&table, bytes, decisions);
     let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
+
+    // The release stays open until the entries that carry it out have been compared with it.
     let open = OpenRelease::new(index, share, Some(&table));
     ReleaseEvaluation { open, table: Some(table), decisions, faults, description, left_out }
 }
@@ -208,7 +214,10 @@ fn find_undecided_hub<'r>(
     missing.nth(tolerated)
 }
 
-/// Compares what a decision table says about its sender (`origin`) and recipients with the signed list of members.
+/// Checks the facts about hubs that a sender logged when it decided who may get an object. The sender, `origin`,
+/// wrote `table` itself, so it is compared with `roster`, the signed list of members. For example, a false country
+/// for a recipient could get around a rule that limits data to certain countries. Returns one fault for each
+/// mismatch.
 fn compare_hubs(table: &ReleaseAudit, origin: Option<&HubId>, roster: &VerifiedRoster) -> Vec<(Verdict, String)> {
     let mut faults = Vec::new();
 
@@ -221,11 +230,12 @@ fn compare_hubs(table: &ReleaseAudit, origin: Option<&HubId>, roster: &VerifiedR
         faults.push((Verdict::Invalid, format!("hub {} is in the roster but not in the decision table", hub.id)));
     }
 
-    // The policy's results depend on these facts, so false ones could justify any decision.
+    // Sharing rules can depend on the sender's country.
     if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
         faults.push((Verdict::Invalid, "the decision table states the wrong country for the deciding hub".to_owned()));
     }
 
+    // Every recipient must be a member, and be described as the roster describes it.
     for recipient in &table.recipients {
         if !roster.hub(&recipient.hub).is_some_and(|hub| matches_roster_entry(recipient, hub)) {
             let message = format!("the decision table's entry for hub {} does not match the roster", recipient.hub);

@@ -82,7 +82,9 @@ pub fn examine(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> Resu
     examine_across(request, options, &PartnerEvidence::default())
 }
 
-/// Like [`examine`], with additional rosters and bundles of partner consortia.
+/// Runs a whole audit: verifies (replays) the logs in the hubs' exports, called bundles, and returns the report.
+/// Unlike [`examine`], it also takes bundles and member lists (rosters) of partner consortia, so that data
+/// exchanged with them can be checked at both ends.
 ///
 /// # Errors
 /// Fails like [`try_replay`]. In an error's position, the partners' bundles are numbered after the request's.
@@ -95,6 +97,8 @@ pub fn examine_across(
     if request.sources.is_empty() {
         accumulator.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
     }
+
+    // Verify every file's hash. The second argument is the number that errors give to the first bundle.
     let bundles = open_bundles(&request.sources, 0, options, &mut accumulator.findings)?;
     let partner_bundles = open_bundles(&partners.sources, request.sources.len(), options, &mut accumulator.findings)?;
     let consortium = determine_consortium(request, &bundles, &mut accumulator.findings);
@@ -105,6 +109,7 @@ pub fn examine_across(
         return Ok(ReplayOutput { report: build_report_without_replay(request, options, accumulator), history: None });
     };
 
+    // Sort the bundles by consortium. Each side needs the other's member lists to verify what it imported.
     let mut home = ConsortiumBundles::new(consortium, bundles, accumulator);
     let mut partner_sides = home.group_partner_bundles(partner_bundles, &partners.consortia);
     home.distribute_roster_chains(&mut partner_sides, &partners.rosters);
@@ -219,8 +224,9 @@ impl<'s> ConsortiumBundles<'s> {
     }
 }
 
-/// Replays all logs of one consortium, checks them against each other and against `partners`, and builds the
-/// report.
+/// Audits one consortium, whose exports (bundles) and member lists are in `side`. Verifies each hub's log alone,
+/// then checks the logs against each other and against `partners`, the other consortia that were already audited.
+/// Every step adds its faults to one accumulator, from which the returned report is built.
 fn replay_consortium(
     request: &ReplayRequest<'_>,
     options: &ReplayOptions<'_>,
@@ -229,6 +235,8 @@ fn replay_consortium(
     partner_results: &PartnerResults,
 ) -> ReplayOutput {
     let ConsortiumBundles { consortium, bundles, chain, agreements, mut accumulator } = side;
+
+    // Hubs mirror each other's logs, so the bundles may hold several copies (replicas) of each.
     let replicas = Replicas::from_bundles(&bundles);
 
     // Load what the checks of all logs share: policies, scope and signatures.
@@ -241,6 +249,8 @@ fn replay_consortium(
         concerning: resolve_concerned_hubs(options, chain.as_ref(), &mut accumulator.findings),
         chain,
         agreements,
+
+        // The logs whose private records we have, because their owner exported them.
         opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
         trees: replicas.trees(),
         public_only: request.public_only,
@@ -249,13 +259,18 @@ fn replay_consortium(
         progress: StageProgress::new(options.observer, ReplayStage::Leaves, count_leaves(&bundles)),
     };
 
+    // Verify each log's Merkle tree, signatures and records.
     let mut replays = replay_each_log(&cx, &replicas, &mut accumulator);
 
-    // These checks need the results of all logs.
+    // These checks need the results of all logs. First, the logs must be tied to something the auditor trusts.
     check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
+
+    // Whatever a hub received, downloaded or exchanged with a partner must match the sender's records.
     receipts::check_receipts(&cx, &mut replays, &mut accumulator.findings);
     fetches::check_and_record_fetches(&cx, &mut replays, &mut accumulator);
     let transfers = transfer_checks::check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
+
+    // Nothing may be missing that signed data proves to exist.
     coverage::check_coverage(&cx, &replicas, &mut replays, &mut accumulator.findings);
 
     let parts = ReportParts {
@@ -378,7 +393,9 @@ fn resolve_concerned_hubs(
     })
 }
 
-/// Opens the bundles and removes duplicates. An error gives the bundle's position, counted from `first`.
+/// Opens the hubs' exports (bundles), verifies their files, and returns the intact ones without duplicates. A
+/// damaged bundle is a result of the audit, and is reported in `findings`. One that cannot be read at all is an
+/// error, which identifies it by its position in `sources`, counted from `first`.
 fn open_bundles<'s>(
     sources: &[&'s dyn BundleSource],
     first: usize,
@@ -402,7 +419,8 @@ fn open_bundles<'s>(
         findings.of_bundle(verdict, format!("{message}; nothing was replayed: get a fresh copy of the bundle"));
     }
 
-    // If a bundle was given twice, keep the signed copy.
+    // If a bundle was given twice, keep the signed copy: equal bundles sort together with the signed one
+    // in front, and `dedup_by_key` keeps the first.
     bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
     bundles.dedup_by_key(|bundle| bundle.digest());
     Ok(bundles)

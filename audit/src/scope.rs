@@ -38,8 +38,10 @@ pub(crate) struct AuditScope {
 }
 
 impl AuditScope {
-    /// Selects the logs under audit: those of the hubs that the auditor named, or else of those that exported the
-    /// bundles.
+    /// Selects the logs under audit. A hub's export (bundle) holds its own log and copies of the others', and the
+    /// hub must not be able to steer the audit away from its own. So the scope is the hubs that the auditor named,
+    /// or else those that provably made the bundles. `chain` holds the verified member lists, which name each hub's
+    /// logs.
     pub(crate) fn select_logs(
         request: &ReplayRequest<'_>,
         bundles: &[Bundle<'_>],
@@ -53,6 +55,8 @@ impl AuditScope {
         let mut logs = BTreeMap::new();
         let mut chosen_by = ScopeSource::Bundles;
         for bundle in bundles {
+            // Only a log's owner has its private records, so they show who exported the bundle. Include the logs
+            // that the hub started later, or it could hide recent activity by exporting an old one.
             if let Some(own) = bundle.proven_own_log() {
                 logs.extend(list_later_generations(own, chain));
                 logs.insert(own.log, own.origin.to_string());
@@ -62,6 +66,8 @@ impl AuditScope {
             // Nothing proves who exported this bundle, so audit every log rather than trust its manifest.
             chosen_by = ScopeSource::Default;
             logs.extend(bundled_logs(bundles).map(to_id_and_origin));
+
+            // The lack of private records is also a fault, unless the auditor did not ask for them.
             if !request.public_only {
                 let message = format!(
                     "bundle {} has no private records of the hub that exported it: ask that hub for a whole export, \

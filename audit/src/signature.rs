@@ -31,21 +31,27 @@ pub struct VerifiedBundleSignature {
 }
 
 impl VerifiedBundleSignature {
-    /// Verifies a bundle's signature. Returns `None` if it is unsigned, or signed with keys that were not valid at export time.
+    /// Verifies the signature that a hub put on its export (bundle), with the keys from the member lists in
+    /// `chain`. Returns who signed, when, and which period and hubs the export claims to cover. Returns `None` if
+    /// the bundle is unsigned, or signed with keys of the hub that were not valid at export time. An error says why
+    /// the signature is false.
     pub(crate) fn verify(bundle: &Bundle<'_>, chain: &RosterChain) -> Result<Option<Self>, String> {
         let Some(bytes) = bundle.signature() else { return Ok(None) };
         let (signature, statement) = BundleSignature::decode(bytes).map_err(|error| format_error(&error))?;
+
+        // The manifest lists the hash of every file, so signing it covers the whole bundle.
         if statement.manifest != bundle.digest() {
             return Err("it covers another manifest, so the bundle was changed after the export".to_owned());
         }
 
-        // A hub may vouch only for its own private records.
+        // The signer is identified by its log. It may vouch only for its own private records.
         let (hub, log) = find_log_entry(chain, &statement.log).ok_or("no roster lists the log that signed")?;
         let manifest = bundle.manifest();
         if has_foreign_private_records(bundle, hub) {
             return Err(format!("{} signed a bundle with another hub's private records", hub.domain));
         }
 
+        // Hubs change their keys over time. Use those that were valid when the bundle was made.
         if !log.keys_at(manifest.created).is_some_and(|keys| signature.is_by(keys, &Verifier)) {
             // The hub's keys of another period prove nothing, but are no forgery: treat the bundle as unsigned.
             if log.keys.iter().any(|period| signature.is_by(&period.keys, &Verifier)) {

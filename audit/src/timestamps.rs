@@ -126,7 +126,10 @@ pub fn verify(
     Ok(TimestampAudit { within, logs })
 }
 
-/// Verifies a log's tokens, one for each of `stamped_sizes`, and finds the leaves not stamped `within` that many seconds.
+/// Checks a log's dates against RFC 3161 time stamps (tokens), in which one of the trusted `authorities` attests
+/// that the log's first so many entries existed at a certain time. The export has one token for each of
+/// `stamped_sizes`. Returns the accepted and rejected tokens, and the entries that were not stamped `within` that
+/// many seconds.
 fn verify_log(
     source: &dyn BundleSource,
     bundle: &Bundle<'_>,
@@ -137,7 +140,8 @@ fn verify_log(
 ) -> Result<StampedLog, TimestampsError> {
     let mut log = StampedLog { origin: listed.origin.to_string(), size: listed.size.0, ..StampedLog::default() };
 
-    // A token covers the root at its size, so rebuild the tree leaf by leaf.
+    // A token covers the Merkle root that the log had at that size. So add the entries (leaves) one by one,
+    // file by file; `frontier` keeps just enough hashes to compute the current root.
     let mut frontier = Frontier::new();
     let mut leaf_times = Vec::new();
     for (number, width) in leaf_bundles(listed.size) {
@@ -147,6 +151,7 @@ fn verify_log(
             frontier.append(leaf.hash());
             leaf_times.push(leaf.time.0);
 
+            // If there is a token for this size, tick it off and verify it against the root that we computed.
             let size = TreeSize(leaf_times.len() as u64);
             if stamped_sizes.remove(&size) {
                 let checkpoint = Checkpoint { origin: listed.origin.clone(), size, root: frontier.root() };
@@ -158,6 +163,7 @@ fn verify_log(
     // The log never reached the sizes that remain.
     log.reject_unreached_sizes(&listed.log, stamped_sizes);
 
+    // Compare the time that each entry claims with the earliest stamp that covers it.
     log.gaps = find_gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
     Ok(log)
 }

@@ -18,7 +18,10 @@ use crate::transfers::{
 };
 use crate::verdict::Verdict;
 
-/// Moves the transfer records out of `replays`, and checks them against each other and against the partners' records.
+/// Checks the data exchanged with other consortia, like reconciling two sets of books: whatever one side logged as
+/// imported, the other must have logged as exported. Moves our transfer records out of the verified logs
+/// (`replays`) into one ledger, and returns it. `partners` has the other sides' records. Mismatches are added to
+/// `findings`.
 pub(crate) fn check_transfers(
     cx: &ReplayContext<'_>,
     replays: &mut ReplaysByLog,
@@ -26,8 +29,12 @@ pub(crate) fn check_transfers(
     findings: &mut Findings,
 ) -> TransferLedger {
     let mut ledger = build_ledger(cx, replays);
+
+    // Our exports can be checked without a partner, against the labels that the objects' owners logged.
     check_exports(&ledger, findings);
 
+    // The rest needs the member list. A missing export proves a fault only if we have all of the sender's records,
+    // so find the hubs for which we do.
     let Some(chain) = &cx.chain else { return ledger };
     let complete = find_hubs_with_complete_records(chain, &cx.opened, replays);
     let hubs = HubNameTable::from_chain(chain).hub_ids();
@@ -44,6 +51,7 @@ pub(crate) fn check_transfers(
         // Each of the partner's imports must match one of our exports.
         let own_exports = ExportIndex::from_ledger(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
         for fault in own_exports.match_imports("this consortium", &mut partner.transfers, cx.public_only) {
+            // The partner's log is not part of our report, so the message itself must say where the fault is.
             let place = format!("log {}, leaf {} of partner `{name}`", fault.log, fault.leaf);
             findings.of_bundle(fault.verdict, format!("{place}: {}", fault.message));
         }

@@ -142,7 +142,8 @@ struct RawConfigFile {
 }
 
 impl From<RawConfigFile> for Config {
-    /// Groups the sections that the core hub reads into `hub`. All others stay as they are in the file.
+    /// Rearranges the parsed configuration file for use in the program. In the file, all sections are at the top
+    /// level, but the core of the hub takes its own as one value, `hub`. Nothing is validated or changed here.
     fn from(file: RawConfigFile) -> Self {
         let hub = HubConfig {
             data_dir: file.data_dir,
@@ -160,6 +161,7 @@ impl From<RawConfigFile> for Config {
             configured_paths: Vec::new(),
         };
 
+        // The other sections, for servers and integrations, stay as they are in the file.
         Self {
             hub,
             api: file.api,

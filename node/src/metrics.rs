@@ -75,8 +75,10 @@ fn register_peers(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     registry.register("peer_log_frozen", "Whether the hub's log signed two histories", frozen);
 }
 
-/// Registers refused objects, refused messages and disk problems, each with one series for each reason.
+/// Adds Prometheus metrics for three kinds of failure, each with a `reason` label. The registry is built anew for
+/// each scrape from the snapshot in `figures`, so counters start at zero and are raised to their current totals.
 fn register_failures(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+    // Objects that arrived, but that this hub did not accept.
     let not_taken = Family::<Labels, Counter>::default();
     for (reason, count) in &figures.not_taken {
         not_taken.get_or_create(&vec![("reason", (*reason).to_owned())]).inc_by(*count);
@@ -88,13 +90,15 @@ fn register_failures(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     );
 
     let refused = Family::<Labels, Counter>::default();
-    // Always export one series: an empty family is omitted, which a dashboard cannot distinguish from a failure.
+    // Network messages. Always export one series, even at zero: an empty family is omitted,
+    // which a dashboard cannot distinguish from a failure.
     refused.get_or_create(&vec![("reason", "envelope".to_owned())]).inc_by(0);
     for (reason, count) in &figures.refused {
         refused.get_or_create(&vec![("reason", reason.clone())]).inc_by(*count);
     }
     registry.register("refused_messages", "Messages of peers that were refused", refused);
 
+    // One gauge for each possible disk problem: 1 for the present one, and 0 for the others.
     let trouble = Family::<Labels, Gauge>::default();
     for reason in DISK_TROUBLES {
         let is_present = figures.disk_trouble == Some(reason);
@@ -130,13 +134,15 @@ fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnap
     gauge("store_envelope_bytes", "Disk space of envelopes, opening backups and large values", figures.envelope_bytes);
 }
 
-/// Registers the gauges that count what waits for a person or a deadline: reviews, held publishes and withdrawals.
+/// Adds the Prometheus gauges that count what waits for a person or a deadline, so that operators can be alerted to
+/// a forgotten queue. The values are constants, because the registry is built anew from `figures` for each scrape.
 fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let mut gauge =
         |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(saturate_to_i64(value)));
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
     let withdrawals = figures.withdrawals;
 
+    // Content on which the sharing rules could not decide, so that a person must review it.
     gauge("review_received", "Objects of other hubs that await review", figures.review.received);
     gauge("review_own", "Own objects with units that await review", figures.review.own);
     gauge("review_overdue", "Review items that are overdue", figures.review.overdue);
@@ -146,6 +152,7 @@ fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
         oldest,
     );
 
+    // Output that is delayed on purpose, so that a mistake can still be stopped.
     gauge(
         "blocklist_values_waiting",
         "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
@@ -153,6 +160,7 @@ fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     );
     gauge("publishes_on_hold", "Publishes on hold; counting stops at 10,000", figures.holds);
 
+    // Withdrawals, by which an owner takes an object back from the hubs that have it.
     gauge(
         "withdrawals_awaiting_confirmation",
         "Withdrawn objects that are destroyed only if a person confirms it",
@@ -161,17 +169,20 @@ fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     gauge("withdrawals_overdue", "Own withdrawals that a recipient has not honoured in time", withdrawals.overdue);
 }
 
-/// Registers the gauges for damaged data, expiry dates, and background work that is failing.
+/// Adds the Prometheus gauges that show whether the hub is healthy. The values are constants, because the registry
+/// is built anew from `figures` for each scrape. Conditions are exported as 1 for true and 0 for false.
 fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let mut gauge =
         |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(saturate_to_i64(value)));
     let HubMetricsSnapshot { unreadable, last_backup, .. } = *figures;
 
+    // Stored data that is damaged, lost, or not yet processed.
     gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
     gauge("extract_lag_changes", "Changes of objects whose extracts are not stored yet", figures.extract_lag);
     gauge("unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
     gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
 
+    // Dates, as absolute times, so that alert rules can choose their own margin. The roster is the member list.
     gauge(
         "certificate_expires_timestamp_seconds",
         "POSIX time at which the hub's certificate expires",
@@ -180,6 +191,7 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
     gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
     gauge("last_backup_timestamp_seconds", "POSIX time of the last complete `cresset backup`; 0 for none", last_backup);
 
+    // Background work that could otherwise fail unnoticed.
     gauge(
         "erasure_incomplete",
         "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
@@ -196,6 +208,7 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
         u64::from(figures.time_stamps_failing),
     );
 
+    // Overall readiness, and the number of connections to external systems that are failing.
     gauge("ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
     gauge(
         "targets_failing",

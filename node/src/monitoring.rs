@@ -75,11 +75,16 @@ async fn handle_scrape(State(role): State<watch::Receiver<ProcessRole>>) -> Resp
     }
 }
 
-/// Renders the metrics that every process has: its role, and the state of its connection to PostgreSQL.
+/// Renders, as Prometheus text, the metrics that every process has: its role, and the state of its connection to
+/// PostgreSQL. Several processes can share one database. One is the writer, standbys wait to take over from it, and
+/// gateways serve requests from a read-only view.
 fn render_role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
     let (current, is_cut_off, lag_s) = match role {
+        // A process that is starting or stopping is reported as a writer.
         ProcessRole::Changing | ProcessRole::Writer(_) => ("writer", false, 0.0),
         ProcessRole::Standby { fault } => ("standby", fault.is_some(), 0.0),
+
+        // Only a gateway can lag behind. An unknown lag counts as infinite, so that it exceeds any threshold.
         ProcessRole::Gateway(view) => {
             ("gateway", !view.is_current(), view.lag().map_or(f64::INFINITY, |lag| lag.as_secs_f64()))
         }

@@ -67,7 +67,9 @@ impl PendingReloads {
 }
 
 impl ReplicaView {
-    /// Connects to the database and loads the view. Blocks the thread.
+    /// Opens a read-only view of the hub, for an additional process that serves requests while the main process
+    /// writes to the same PostgreSQL database. Objects are read for each request, but accounts, rules and the like
+    /// are loaded into memory here, and must be refreshed when they change. Blocks the thread.
     pub(crate) fn open(
         config: &Config,
         postgres: &Postgres,
@@ -78,7 +80,10 @@ impl ReplicaView {
         // Subscribe before loading, so that no change in between is missed.
         let pending = PendingReloads::subscribe(&replica);
 
+        // Remember the membership files as they are now, to notice later when the whole view is outdated.
         let membership = read_membership_files(&replica)?;
+
+        // Build the same services as the main process has, on storage that refuses writes.
         let backend = StorageBackend::Replica(replica.clone());
         let accounts = Arc::new(Accounts::open(backend.national_directory(&config.hub))?);
         let node = Node::open_read_only(config, backend, keys)?;

@@ -109,8 +109,9 @@ pub(crate) struct CrlEntry {
     pub(crate) reason: RevocationReason,
 }
 
-/// Signs a revocation list of the issuing CA that is valid for the next `days` (RFC 5280 section 5). Returns it as
-/// DER.
+/// Signs a certificate revocation list (RFC 5280 section 5) with the key of the CA that issues hubs' certificates,
+/// and returns it as DER. The list names the `revoked` certificates, and is valid from `now` for `days`. `number`
+/// is its sequence number, by which a reader tells the newer of two lists.
 pub(crate) fn sign_revocation_list(
     issuing: &AuthorityKey<'_>,
     consortium: &str,
@@ -119,6 +120,7 @@ pub(crate) fn sign_revocation_list(
     now: UnixSeconds,
     days: u64,
 ) -> Result<Vec<u8>> {
+    // Convert our entries and Unix times into the types of the certificate library.
     let to_date_time = |unix_seconds: u64| date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_seconds);
     let revoked = revoked.iter().map(|entry| RevokedCertParams {
         serial_number: SerialNumber::from_slice(&entry.serial),
@@ -137,7 +139,10 @@ pub(crate) fn sign_revocation_list(
         key_identifier_method: KeyIdMethod::Sha256,
     };
 
+    // Rebuild the CA's name as its certificate has it. The 0 is its path length: it may not certify other CAs.
     let issuer = authority_params(consortium, "issuing CA", 0);
+
+    // The library cannot carry the key device's own error, so on failure fetch that from the key.
     let list =
         params.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.take_signing_error(error))?;
     Ok(list.der().to_vec())

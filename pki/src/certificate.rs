@@ -74,12 +74,14 @@ pub(crate) fn parse_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateL
     Ok(list)
 }
 
-/// Checks that `issuer` issued `certificate`: names, CA bit, validity, signature.
+/// Verifies one link of an X.509 chain: that `issuer` is a CA that issued `certificate`, and that both are valid at
+/// `now`. It checks neither revocation nor whether `issuer` itself is trusted.
 pub(crate) fn check_issued(
     certificate: &Certificate,
     issuer: &Certificate,
     now: UnixSeconds,
 ) -> Result<(), CertificateError> {
+    // The "to be signed" (TBS) part holds a certificate's content. It must name this issuer.
     let tbs = certificate.tbs_certificate();
     let issuer_tbs = issuer.tbs_certificate();
     if tbs.issuer() != issuer_tbs.subject() {
@@ -92,6 +94,7 @@ pub(crate) fn check_issued(
         return Err(CertificateError::NotAnAuthority);
     }
 
+    // Neither certificate may be expired or not yet valid.
     for validity in [tbs.validity(), issuer_tbs.validity()] {
         let from = validity.not_before.to_unix_duration().as_secs();
         let until = validity.not_after.to_unix_duration().as_secs();
@@ -100,6 +103,7 @@ pub(crate) fn check_issued(
         }
     }
 
+    // Finally, the issuer's key must have signed exactly this content.
     let key = parse_spki_key(issuer_tbs.subject_public_key_info())?;
     check_signature(certificate.signature_algorithm(), certificate.signature().raw_bytes(), &tbs.to_der()?, &key)
 }

@@ -49,7 +49,9 @@ pub(crate) struct InspectArguments {
     consortium: Option<String>,
 }
 
-/// Identifies a file by its content, describes it, and adds a verdict on whether it verifies.
+/// Runs `cresset-pki inspect`, for a user who was sent a file and wants to know what it is before acting on it.
+/// Identifies the file by its content, and returns a description as text and JSON, with a verdict on whether it
+/// verifies. Fails if the file is of no known kind.
 pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<CommandReport> {
     let bytes = files::read(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
 
@@ -84,6 +86,8 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
 
     for read in readers {
         if let Some((kind, mut lines)) = read(&arguments.file, &bytes)? {
+            // The description shows what the file claims. The verdict checks that against a trusted member list, if
+            // there is one.
             let verdict = compute_verdict(arguments, &bytes)?;
             lines.push(format!("Verdict: {verdict}"));
             let json = json!({ "kind": kind, "text": lines, "verdict": verdict });

@@ -77,20 +77,24 @@ impl IssuingAuthority {
         &self.certificate
     }
 
-    /// Issues a certificate and returns the DER chain, leaf first. Fails unless the newest roster lists the key for this active
-    /// hub.
+    /// Issues a TLS certificate for a hub's `key`, records it, and returns the DER chain: hub, issuing CA, root.
+    /// The consortium's signed member list (roster) decides who gets one. This fails unless the newest roster in
+    /// `chain` lists the key for this active hub, so the CA cannot admit anybody by itself.
     pub(crate) fn issue_hub_certificate_chain(
         &self,
         chain: &RosterChain,
         hub: &HubId,
         key: &P384PublicKey,
     ) -> Result<[Vec<u8>; 3]> {
+        // The roster must be neither in dispute nor expired. Find the hub's entry by the hash of its key.
         let roster = chain.settled()?;
         if roster.validity(clock::now()) == RosterValidity::Expired {
             return Err(PkiError::RosterExpired(roster.version()));
         }
         let entry = require_active_hub(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;
 
+        // Check our own authority: our root must be the one that the roster names, and our chain must still be
+        // valid.
         let now = clock::now();
         if <[u8; 32]>::from(Sha256::digest(encode_der(&self.root)?)) != roster.body().root_certificate {
             return Err(PkiError::WrongAuthority("root certificate of the roster"));
@@ -99,11 +103,16 @@ impl IssuingAuthority {
             return Err(PkiError::RootExpired);
         }
         check_issued(&self.certificate, &self.root, now)?;
+
+        // Refuse a roster older than one that we have used before, since it could still list an expelled hub.
         rollback::check_no_rollback(&self.holder, chain)?;
 
+        // Sign for the domain that the roster gives, and verify the result.
         let consortium_name = &chain.founding().body().name;
         let leaf = sign_hub_certificate(&self.open_key()?, key, &entry.domain, consortium_name, now)?;
         check_issued(&parse(&leaf)?, &self.certificate, now)?;
+
+        // Record the certificate before handing it out, so that it can be found and revoked.
         self.record_issued_certificate(hub, &leaf)?;
         self.build_chain(&parse(&leaf)?)
     }

@@ -86,11 +86,15 @@ fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }
 
-/// Has the root certify the key in the issuing CA's request, once the root's holder has confirmed its digest.
+/// Gives the issuing CA, which certifies the hubs, a new certificate from the root CA. The holder of the root key
+/// runs this when the old certificate nears its end or its key is lost. It reads the issuing CA's request, asks the
+/// holder to confirm the key's digest, and writes the certificate to a PEM file.
 fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.settled()?;
 
+    // The signed member list (roster) says which root is current. Update the local files if the root was replaced,
+    // and then load the certificate that the roster names.
     crate::root::certificates::update_after_root_replacement(&chain, &arguments.ceremony)?;
     let root = read_root_certificate(&arguments.ceremony, &roster.body().root_certificate)?;
 

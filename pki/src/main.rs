@@ -75,10 +75,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Passes a subcommand to the module that implements it, and returns the report to print.
+/// Passes a subcommand of `cresset-pki`, the tool that manages a consortium's members and certificates, to the
+/// module that implements it. Returns the report to print. `workdir` is the user's working directory, if they are
+/// in one.
 fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
     match command {
-        // Guided commands, which use a working directory.
+        // Guided commands, which work out the next step from the working directory. The others each do one step.
         Command::Init(arguments) => workdir::init::initialise_workdir(arguments),
         Command::Status => workdir::status::report_status_and_save_roster(),
         Command::Continue(arguments) => workdir::steps::run_pending_steps(arguments),
@@ -101,12 +103,14 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
 
         // Changes to membership and policy.
         Command::Roster(command) => {
+            // The exchange folder holds the files that the key holders pass to each other.
             roster::run_roster_command(command, workdir.map(|workdir| workdir.exchange.as_path()))
         }
         Command::Policy(command) => policy::create_policy_bundle(command),
         Command::Suspend(arguments) => suspend::issue_suspension(arguments),
         Command::Reinstate(arguments) => suspend::reinstate(arguments),
 
+        // Tools for the key device and for unknown files.
         Command::Token(command) => token::run_token_command(command),
         Command::Inspect(arguments) => inspect::describe_and_verify_file(arguments),
     }

@@ -92,22 +92,28 @@ impl OfficerDecision {
     }
 }
 
-/// Signs the approval or rejection of a request to join, as an officer of the newest roster.
+/// Signs one officer's vote for or against a request to join the consortium. Officers are the people who sign the
+/// member list (roster); an applicant needs the approval of a quorum of them. `holder` gives access to this
+/// officer's keys. Returns the vote's content, and its signed form to pass on.
 pub(crate) fn sign_decision(
     holder: &Keyholder,
     chain: &RosterChain,
     request: &Applicant,
     decision: OfficerDecision,
 ) -> Result<(ApprovalBody, Approval)> {
+    // Use the newest roster. This fails while two conflicting versions are unresolved.
     let roster = chain.settled()?;
 
     // Only an approval requires that the applicant could join. Any request can be rejected.
     if decision.verdict == ApprovalVerdict::Approve {
         request.check_can_join_roster(&roster)?;
     }
+
+    // The roster must not be older than one that this officer has used before, and must list their keys.
     rollback::check_no_rollback(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
 
+    // The vote names the request by its hash, so it cannot be reused for an altered one.
     let OfficerDecision { verdict, reason, vet_again, evidence } = decision;
     let body = ApprovalBody {
         consortium: roster.consortium(),
@@ -151,7 +157,8 @@ fn write_decision(
     Ok(report_decision(&body, &request, &out, roster.body().quorum))
 }
 
-/// Describes an officer's decision that was written to `out`, and says what must happen next.
+/// Builds the output, as text and as JSON, after an officer of the consortium has voted on a request to join and
+/// the signed vote was written to `out`. `quorum` is the number of approvals that the applicant needs.
 fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum: u32) -> CommandReport {
     let outcome = match body.verdict {
         ApprovalVerdict::Approve => "approved",
@@ -162,9 +169,13 @@ fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum:
         format!("`{}` {outcome} the request of {}.", body.role, request.name()),
         format!("  written to {}", out.display()),
     ];
+
+    // An approval can set a date by which the member must be checked again.
     if let Some(due) = body.vet_again {
         lines.push(format!("  to be vetted again {}", clock::format_time(due)));
     }
+
+    // One vote does not admit anybody, so tell the officer what must happen next.
     lines.push(match body.verdict {
         ApprovalVerdict::Approve => format!(
             "Next: once {quorum} officers have approved, one of them runs `cresset-pki roster next --request ... --approval ...`."

@@ -52,18 +52,22 @@ pub(crate) struct ReinstateArguments {
     pub(crate) out: PathBuf,
 }
 
-/// Signs one officer's temporary suspension of a hub, and writes it to a file that any hub can import.
+/// Shuts a hub out at short notice, for example when it may be compromised. Changing the member list (roster) needs
+/// a quorum of the consortium's officers, but a single one can suspend a hub for up to 48 hours. This signs such a
+/// suspension, and writes it to a file that any hub can import.
 pub(crate) fn issue_suspension(arguments: &SuspendArguments) -> Result<CommandReport> {
     // Never overwrite: an earlier suspension's file is needed to lift it.
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
 
+    // Find the hub in the verified roster, and open the officer's keys.
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.current();
     let hub = roster.find(&arguments.hub)?;
     let holder = Keyholder::open(&arguments.officer)?;
 
+    // The suspension starts now and ends by itself. It names the roster under which the officer acts.
     let now = clock::now();
     let body = SuspensionBody {
         consortium: roster.consortium(),

@@ -43,7 +43,9 @@ pub(super) struct WithdrawalCompliance<'h> {
 }
 
 impl<'h> SharingActivity<'h> {
-    /// Counts the releases and deliveries in `period`, and collects how the recipients responded to withdrawals.
+    /// Gathers the figures for the audit's HTML page: how much was shared during `period`, and how recipients
+    /// responded when an owner took an object back (a withdrawal). A release is one act of sharing, and a delivery
+    /// is one recipient's copy of it, so an object sent to three hubs counts as one release and three deliveries.
     pub(super) fn from_history(history: &'h AuditHistory, period: Period) -> Self {
         let mut activity = Self {
             history,
@@ -54,6 +56,8 @@ impl<'h> SharingActivity<'h> {
             red_to_unnamed: 0,
             withdrawals: Vec::new(),
         };
+
+        // An object may be released in several versions. These collections merge them.
         let mut objects = BTreeSet::new();
         let mut withdrawals = BTreeMap::new();
 
@@ -69,6 +73,7 @@ impl<'h> SharingActivity<'h> {
             activity.collect_withdrawals(log.hub, release, &copies, &mut withdrawals);
         }
 
+        // The page shows the number of distinct objects, and the withdrawals in order of time.
         activity.objects = objects.len() as u64;
         activity.withdrawals = withdrawals.into_values().collect();
         activity.withdrawals.sort_by_key(|withdrawal| withdrawal.time);

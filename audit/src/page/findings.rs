@@ -44,7 +44,8 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
     FindingsSection { has_faults, cards }.to_string()
 }
 
-/// Returns the headline for findings with this verdict, and what the reader should do about them.
+/// Returns a headline in everyday words for audit findings with this verdict, and what the reader should do about
+/// them. Returns `None` for the verdict of a clean audit. A bundle is the export that a hub gave to the auditor.
 const fn advice_for_verdict(verdict: Verdict) -> Option<(&'static str, &'static str)> {
     let (title, action) = match verdict {
         Verdict::Invalid => (

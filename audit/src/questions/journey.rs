@@ -327,18 +327,24 @@ fn describe_owner_steps(
     Some((versions, format_rfc3339(last_step.time)))
 }
 
-/// Returns the rows derived from the RELEASE record: the decision, its approvals, and which hubs got what.
+/// Turns one release, a hub's logged decision to share an object, into rows of the table that shows an auditor
+/// where the object went: who approved, what was decided, and which hubs got what. `copies` has one entry for each
+/// recipient.
 fn collect_decision_steps(
     names: &HubNameTable,
     log: &LogHistory,
     release: &ReleaseFacts,
     copies: &[RecipientCopy<'_>],
 ) -> Vec<JourneyRow> {
+    // All rows refer to the same log entry, and by default carry its time.
     let ReleaseFacts { time, leaf, version, .. } = *release;
     let new_step =
         |kind, detail| JourneyRow { time, kind, hub: log.hub, leaf, version: version.0, detail, partner: None };
+
+    // The details are kept only for the object that the auditor asked about.
     let Some(reasons) = &release.reasons else { return Vec::new() };
 
+    // Each person who approved gets a row, dated when they did so.
     let mut steps = Vec::new();
     if let Some(approval) = &reasons.approval {
         for approver in &approval.approvers {
@@ -348,7 +354,7 @@ fn collect_decision_steps(
     }
     steps.push(new_step(RowKind::Decided, describe_decision(release, reasons)));
 
-    // Hubs with the same outcome share one row.
+    // Hubs with the same outcome share one row, which reads "gave to ..." or "withheld from ...".
     for ((kind, outcome), mut hubs) in group_hubs_by_outcome(names, reasons, copies) {
         hubs.sort_unstable();
         let preposition = if kind == RowKind::Gave { "to" } else { "from" };
@@ -375,7 +381,9 @@ fn describe_decision(release: &ReleaseFacts, reasons: &ReleaseReasons) -> String
     parts.join("; ")
 }
 
-/// Groups the names of a release's candidate recipients by what they got, or by the rules that withheld it all.
+/// Groups the hubs that were considered as recipients of an object by their outcome, so that a report needs only
+/// one row for all that fared alike. Each key is the kind of row (given or withheld) and its text: what the hubs
+/// got, or which policy rules withheld everything. The values are the hubs' short names.
 fn group_hubs_by_outcome<'n>(
     names: &'n HubNameTable,
     reasons: &ReleaseReasons,
@@ -383,12 +391,13 @@ fn group_hubs_by_outcome<'n>(
 ) -> BTreeMap<(RowKind, String), Vec<&'n str>> {
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
 
+    // Hubs with a copy got all or part of the object.
     for copy in copies {
         let outcome = describe_delivery(copy, reasons);
         groups.entry((RowKind::Gave, outcome)).or_default().push(names.short_name(&copy.hub));
     }
 
-    // The remaining candidates got nothing.
+    // `withheld` also lists hubs that were denied only a part. Those were handled above; the rest got nothing.
     for hub in reasons.withheld.keys() {
         if copies.iter().any(|copy| copy.hub == *hub) {
             continue;

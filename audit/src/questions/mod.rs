@@ -63,7 +63,9 @@ impl AuditQuery {
         }
     }
 
-    /// Answers from a replay that retained the [needed data](Self::needs). With `unverified`, even failed bundles yield rows.
+    /// Answers an auditor's question, such as "where did this object go?", with a table and a statement of the
+    /// evidence behind it. `examined` is the result of verifying the hubs' logs, and must have retained the
+    /// [needed data](Self::needs). Logs that failed verification yield no rows, unless `unverified` is set.
     ///
     /// # Errors
     /// Returns an [`AuditQueryError`] for an unknown hub or object.
@@ -79,15 +81,18 @@ impl AuditQuery {
         let object_history = if self.needs() == RetainedData::Rosters { None } else { history.as_ref() };
         let evidence = QueryEvidence::from_report(report, object_history);
 
-        // Forked or invalid records may be forged, so they are shown only on request.
+        // Verdicts are ordered from best to worst. From `Diverged` (a hub signed two histories) onwards,
+        // the records may be forged, so they are shown only on request.
         let may_answer = verdict < Verdict::Diverged || unverified;
         let usable_history = if may_answer { history.as_ref() } else { None };
         let Some(history) = usable_history else {
+            // Suggest the option only if there are records for it to show.
             let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
             let table = QueryTable::empty(format!("No answer: the verdict on these bundles is {verdict}.{remedy}"));
             return Ok(AuditQueryResult { question: self.name(), is_answered: false, table, evidence });
         };
 
+        // Put any warning about the verdict first, so that it is read before the answer.
         let mut table = self.build_table(history, report)?;
         table.summary.insert_str(0, warning_for_verdict(verdict));
         Ok(AuditQueryResult { question: self.name(), is_answered: true, table, evidence })

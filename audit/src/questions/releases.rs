@@ -231,7 +231,8 @@ impl<'h> SelectedReleases<'h> {
     }
 }
 
-/// Returns the cells for one recipient's copy of a release, in the order of [`COLUMNS`].
+/// Builds one row of the auditor's table of who shared what with whom, in the order of [`COLUMNS`]. `release` is
+/// the decision to share an object, found in the sender's `log`, and `copy` is what one recipient got.
 fn build_row(
     history: &AuditHistory,
     titles: &ObjectTitles,
@@ -242,24 +243,29 @@ fn build_row(
     let names = &history.names;
 
     vec![
+        // When, from whom, to whom, how confidential, and whether the sender named this recipient.
         to_time_cell(release.time),
         names.short_name(&log.hub).into(),
         names.short_name(&copy.hub).into(),
         copy.tlp.label().into(),
         copy.is_named.into(),
+        // Which object, how many of its parts (units) the recipient got, and the state of its copy.
         release.object.hyphenated().into(),
         release.version.0.into(),
         copy.units.into(),
         copy.state.name().into(),
+        // Both hubs' domains, the size of the whole object, and whether a decision covers this copy.
         names.domain(&log.hub).into(),
         names.domain(&copy.hub).into(),
         release.units.into(),
         copy.is_decided.into(),
+        // What happened to the copy later, and the legal ground if it was kept.
         to_time_cell(copy.received),
         to_time_cell(copy.withdrawn.map(|(time, _)| time)),
         to_time_cell(copy.stopped),
         to_time_cell(copy.destroyed),
         copy.kept_on.into(),
+        // The decision's position in the log, and the object's format and title if known.
         release.leaf.into(),
         release.format.as_deref().into(),
         titles.get(&log.id, &release.object).into(),

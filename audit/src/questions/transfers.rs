@@ -100,11 +100,14 @@ fn format_summary(history: &AuditHistory, report: &Report) -> String {
     lines.join("\n")
 }
 
-/// Returns the cells for an exported object or withdrawal, in the order of [`COLUMNS`]. Those of imports stay
-/// empty.
+/// Builds one row of the auditor's table of exchanges with other consortia, for an item that `hub` sent to one. The
+/// item is either an object, or a withdrawal, which takes an object back. The cells are in the order of
+/// [`COLUMNS`]. Imports share the table, and the columns that only they use stay empty.
 fn build_export_row(history: &AuditHistory, hub: &HubId, export: &LoggedExport) -> Row {
     let names = &history.names;
     let receiver = &export.receiver.consortium;
+
+    // An object has a format and an origin, the hub that published it. A withdrawal has a class of reason.
     let (item, origin, format, class) = match &export.item {
         ExportedItem::View { origin, format, .. } => {
             let origin = find_log_entry(&history.chain, origin).map(|(hub, _)| names.short_name(&hub.id));
@@ -135,7 +138,8 @@ fn build_export_row(history: &AuditHistory, hub: &HubId, export: &LoggedExport) 
     ]
 }
 
-/// Returns the cells for an object that `hub` imported, in the order of [`COLUMNS`].
+/// Builds one row of the auditor's table of exchanges with other consortia, for an object that `hub` received from
+/// one and recorded in its `log`. The cells are in the order of [`COLUMNS`].
 fn build_import_row(
     history: &AuditHistory,
     hub: &HubId,
@@ -145,24 +149,30 @@ fn build_import_row(
 ) -> Row {
     let names = &history.names;
     let ledger = &history.transfers;
+
+    // If the object was later taken back, find out when and for which class of reason.
     let (withdrawn, class) = history.logs.get(log).and_then(|log| log.find_withdrawal(import.latest)).unzip();
 
     vec![
+        // When it arrived, where, from which partner, and in which numbered transfer file if that is known.
         to_time_cell(import.time),
         "arrived".into(),
         names.short_name(hub).into(),
         ledger.partner_name(&import.partner).into(),
         import.file.map(|(_, number)| number).into(),
+        // What it is, which hub first published it, and whether that is proven.
         "object".into(),
         object.hyphenated().into(),
         version.0.into(),
         ledger.origin_hub_name(import).into(),
         import.proof.name().into(),
+        // The kind of connection (bridge or air gap), the format, the confidentiality label, and any withdrawal.
         import.link.map(PartnerLinkKind::as_str).into(),
         Value::from(&*import.format),
         import.tlp.label().into(),
         class.map(withdrawal_class_name).into(),
         to_time_cell(withdrawn),
+        // Both sides' full identifiers, and the import's position in the log.
         names.domain(hub).into(),
         import.partner.to_string().into(),
         import.leaf.into(),

@@ -19,9 +19,10 @@ use crate::tiles::TreeBuilder;
 use crate::views::OpenRelease;
 
 impl RecordChecker<'_, '_> {
-    /// Checks a RELEASE record, which is a hub's decision to share an object, by evaluating its policy again.
-    ///
-    /// `audit` is the record's decision table, if the bundle has it.
+    /// Checks a RELEASE record, a hub's decision to share an object, by running the sharing rules (policy) again
+    /// and comparing the results. `current` is the log entry, and `opening` reveals its record. `audit` is the
+    /// table of the decision's inputs and results, if the hub exported it. Faults are added to the audit's
+    /// findings.
     pub(super) fn check_release(
         &mut self,
         current: &IndexedLeaf<'_>,
@@ -36,6 +37,8 @@ impl RecordChecker<'_, '_> {
             self.report_invalid(current, fault);
         }
         self.check_release_roster(current, &share);
+
+        // The object may be an alert, whose timeline will then refer to this decision.
         self.out.alerts.record_release(current.index, current.leaf.time.0, &share);
 
         // Make the decision again from its logged inputs, and keep the outcome for the report.
@@ -192,7 +195,9 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Checks a published view (an object as filtered for some recipients) against the release decision that it names.
+    /// Checks that a hub sent what it had decided to send. A hub first logs its decision (the release), and then
+    /// one entry for each view, which is the object as filtered for some recipients. `current` is such an entry:
+    /// `share` describes the view, and `audit` names its release. Any mismatch becomes a finding.
     fn check_against_release(
         &mut self,
         current: &IndexedLeaf<'_>,
@@ -200,6 +205,7 @@ impl RecordChecker<'_, '_> {
         audit: &PublishAudit,
         message: Option<MatchSummary>,
     ) {
+        // The release must come earlier in the log, and still be waiting for views.
         let Some(release) = self.releases.get_mut(&audit.release) else {
             return self.report_missing_release(current);
         };
@@ -209,9 +215,13 @@ impl RecordChecker<'_, '_> {
         self.out.facts.record_view(release.index.0, current.index, Some((share.marking.tlp, format.as_str())), message);
         self.out.attachments.record_view((share.uuid, release.index.0), current.index, Some(share.media_type.as_str()));
 
-        // The decision must permit the view's marking, and then its recipients.
+        // The decision must allow a view with these handling restrictions. If it does, we learn who may get it.
         let permitted = release.count_and_match_publish(share, audit, current.leaf.kind);
+
+        // Stop tracking the release once all its views have been seen.
         self.close_if_complete(&audit.release);
+
+        // Compare the permitted hubs with those to whom the view was really addressed.
         match permitted {
             Ok(permitted) => {
                 self.audiences.check_view(current.index, current.header, permitted, &mut self.accumulator.findings)

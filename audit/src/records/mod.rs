@@ -168,7 +168,9 @@ struct IndexedLeaf<'l> {
 }
 
 impl<'a, 'c> RecordChecker<'a, 'c> {
-    /// Creates the checker for the records of one log. `owner` is `None` if no roster lists the log.
+    /// Creates the checker that is fed the entries of one log in order, and adds its findings to `accumulator`.
+    /// `listed` describes the log within `bundle`, a hub's export. `owner` is `None` if no member list has the log.
+    /// `prologue` names the earlier log that this one continues, if any.
     pub(crate) fn new(
         cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
@@ -178,6 +180,8 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         accumulator: &'c mut ReplayAccumulator,
     ) -> Self {
         let hub_id = owner.as_ref().map(|owner| owner.hub);
+
+        // Name the hub by its domain, or by its log's id if the owner is unknown.
         let hub_name = match &owner {
             Some(owner) => owner.domain.clone(),
             None => listed.log.to_string(),
@@ -189,6 +193,8 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             bundle,
             log: listed.log,
             size: listed.size.0,
+
+            // An export also has copies of other hubs' logs, but private records only for the hub's own.
             expects_private_records: listed.own && !cx.public_only,
             is_own_log: listed.own,
             has_audit: bundle.has_audit_parts(&listed.log),
@@ -196,6 +202,8 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             hub_name,
             owner,
             prologue,
+
+            // The rest is running state, which fills as entries are checked.
             heads: HeadsTable::new(),
             silence: SilenceDetector::default(),
             releases: BTreeMap::new(),
@@ -215,9 +223,10 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }
     }
 
-    /// Checks the next leaf of the log, and its record if the sidecar `item` reveals it.
+    /// Checks the next entry (leaf) of a log. A leaf only commits to a record; `item` is the exported data that
+    /// goes with it, and may include the opening, which reveals the record. `tree` is the log's Merkle tree so far.
     ///
-    /// Faults become findings. An error means only that the bundle could not be read.
+    /// Faults become findings. An error means only that the export could not be read.
     pub(crate) fn check_leaf(
         &mut self,
         index: u64,
@@ -226,6 +235,8 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
         let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
+
+        // Note any long pause in the log, and check that this kind of entry may stand at this position.
         self.count_leaf_and_record_silence(leaf);
         self.check_leaf_position(&current);
 
@@ -241,11 +252,14 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         // Then check the record that the leaf commits to.
         let opening = item.and_then(|item| item.opening.as_ref());
         let is_heartbeat = self.check_opening(&current, opening, tree)? || leaf.kind == LeafKind::Heads;
+
+        // A withdrawal takes an earlier entry back. Remember its hash, to check later that it exists.
         if leaf.kind == LeafKind::Withdraw {
             self.withdrawn.insert(NodeHash(leaf.binding.0), index);
         }
 
-        // A hub adds heartbeats periodically, so other hubs need not have confirmed the latest ones.
+        // Extend the part of the log that other hubs must have confirmed. Entries after the audited period do not
+        // count, nor do the periodic heartbeats: the newest of those would hardly ever be confirmed yet.
         if !is_heartbeat && self.cx.period.until.is_none_or(|until| leaf.time <= until) {
             self.out.scope_end = index + 1;
         }

@@ -15,9 +15,12 @@ use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
-    /// Verifies that `opening` is the private record that the leaf commits to, and then checks its content.
+    /// Checks a private record that a hub reveals to its auditor. The log entry (leaf) holds only a commitment to
+    /// the record, so this first verifies that the revealed data, `opening`, matches it, and then checks the
+    /// content.
     ///
-    /// Returns the record's kind, or `None` if the record is unknown or does not belong to the leaf.
+    /// Returns the record's kind, or `None` if the record is unknown or does not belong to the leaf. Faults become
+    /// findings; an error means that the hub's export could not be read.
     pub(super) fn check_private_opening(
         &mut self,
         current: &IndexedLeaf<'_>,
@@ -47,6 +50,7 @@ impl RecordChecker<'_, '_> {
             return Ok(None);
         }
 
+        // The record is what the hub logged. Now check whether what it says was allowed.
         self.check_authentic_record(current, kind, opening, tree)?;
         Ok(Some(kind))
     }
@@ -80,7 +84,9 @@ impl RecordChecker<'_, '_> {
         Ok(())
     }
 
-    /// Passes an authenticated private record to the check for its kind. `audit` is its auditor-only part.
+    /// Passes a private record to the check for its kind, once it is known to match its log entry, `current`.
+    /// `opening` holds the record, and `audit` the additional details that only auditors get, if the hub exported
+    /// them.
     fn check_private_record(
         &mut self,
         current: &IndexedLeaf<'_>,
@@ -89,7 +95,8 @@ impl RecordChecker<'_, '_> {
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
     ) {
-        // A RELEASE is directly followed by its key grants and views. Any other record ends that run.
+        // A decision to share (RELEASE) is directly followed by the records that carry it out: those that hand out
+        // keys and publish the data. Any other record ends that run.
         if !matches!(kind, RecordKind::Publish | RecordKind::KeyGrant) {
             self.current_release = None;
         }
@@ -99,9 +106,17 @@ impl RecordChecker<'_, '_> {
             RecordKind::Release => self.check_release(current, opening, audit, tree),
             RecordKind::KeyGrant => self.check_key_grant(current, opening),
             RecordKind::Withdraw => self.check_withdraw_record(current, opening, audit, tree),
+
+            // A batch of the hub's statements about others' objects, such as receipts.
             RecordKind::Slot => self.check_slot(current, opening, audit),
+
+            // A step in the handling of an alert, kept for the alert's timeline.
             RecordKind::AlertAck => self.out.alerts.record_step(current.index, current.leaf.time.0, &opening.share),
+
+            // A file sent to another consortium.
             RecordKind::Transfer => self.check_and_record_transfer(current, opening, audit),
+
+            // A download of a large attachment, which is checked once all logs have been read.
             RecordKind::Fetch => self.record_fetch(current, opening),
             _ => {}
         }

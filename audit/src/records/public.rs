@@ -28,28 +28,46 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Passes a decoded public record to the check for its kind.
+    /// Checks or remembers one public record, `share`, found in the log entry `current`. Public records are those
+    /// that every hub can read, and concern the running of the log. Faults are added to the audit's findings.
     fn check_public_share(&mut self, current: &IndexedLeaf<'_>, share: PublicShare, tree: &TreeBuilder<'_>) {
         match share {
+            // A log begins with numbered copies of its founding record, each at the position of its number.
             PublicShare::Genesis(share) if u64::from(share.copy) != current.index => {
                 self.report_invalid(current, "the GENESIS copy number does not match its leaf index");
             }
+
+            // The hub changed its keys.
             PublicShare::KeyEpoch(share) => self.check_key_epoch(current, &share),
+
+            // The hub changed its sharing rules. Later decisions must use the new ones.
             PublicShare::Policy(share) => {
                 self.out.policies.record_change(current.index, current.leaf.time.0, share, &self.cx.policies);
             }
+
+            // The hub adopted a version of the member list.
             PublicShare::Roster(share) => self.check_roster_reference(current, share.version, share.digest),
+
+            // The hub states which member list it uses, and how much of the other hubs' logs it has seen.
             PublicShare::Heads(share) => {
                 self.check_roster_reference(current, share.roster_version, share.roster_digest);
                 self.roster_order.record_heads_leaf();
                 self.check_heads(current, &share.heads);
             }
+
+            // The hub presents proof that a log was signed with two histories.
             PublicShare::Evidence(share) => self.check_fork_evidence(Some(current.index), &share),
+
+            // The log ends here. A hub that leaves also declares whether it destroyed what it had received.
             PublicShare::Close(share) => {
                 self.closed_at = Some(current.index);
                 self.declared_destruction = share.destruction;
             }
+
+            // This log takes over from an earlier one.
             PublicShare::Continues(share) => self.check_continuation(current, &share),
+
+            // The hub destroyed the data of an earlier entry.
             PublicShare::Erase(share) => self.check_erase_record(current, &share, tree),
             _ => {}
         }

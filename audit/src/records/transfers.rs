@@ -19,8 +19,10 @@ use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, OriginProofStat
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
-    /// Checks that the roster allowed a transfer file to another consortium, and records each item in it as an
-    /// export.
+    /// Checks the log entry for a file that a hub sent to another consortium, which needs an agreement in the
+    /// member list (roster). `opening` describes the file and its receiver; `audit`, which only auditors get, lists
+    /// the items in it. Each item is remembered as an export, to be compared with other logs later. Faults become
+    /// findings.
     pub(super) fn check_and_record_transfer(
         &mut self,
         current: &IndexedLeaf<'_>,
@@ -31,6 +33,8 @@ impl RecordChecker<'_, '_> {
             Ok(share) => share,
             Err(error) => return self.report_invalid(current, error.to_string()),
         };
+
+        // The list of items must be the one that the file's description commits to.
         let items = match audit.map(|audit| TransferAudit::decode_and_verify(audit, &share)) {
             Some(Ok(audit)) => audit.items,
             Some(Err(error)) => return self.report_invalid(current, error.to_string()),
@@ -43,6 +47,7 @@ impl RecordChecker<'_, '_> {
             *self.out.transfers.files.entry(share.receiver.consortium).or_default() += 1;
         }
 
+        // Check the agreement. Its ceiling is the strictest confidentiality label that the items may have.
         let ceiling = self.determine_export_ceiling(current, &share, &items);
 
         for item in items {
@@ -167,7 +172,10 @@ impl RecordChecker<'_, '_> {
         self.report_invalid(current, format!("it was imported from `{name}`, but {fault}"));
     }
 
-    /// Checks an import from a partner consortium, reports its faults, and returns its entry for the list of transfers.
+    /// Checks an object that a hub took in from a partner consortium and published again in the log entry
+    /// `current`. `share` describes the object, and `proof` ties it to the log of the hub that first published it.
+    /// Reports any faults, and returns the import's entry for the list of transfers, or `None` if the importing hub
+    /// is unknown.
     fn verify_import(
         &mut self,
         current: &IndexedLeaf<'_>,
@@ -178,7 +186,8 @@ impl RecordChecker<'_, '_> {
         let partner = proof.consortium();
         let tlp = share.marking.tlp;
 
-        // The import needs an agreement with the partner that covers its confidentiality label.
+        // The import needs an agreement with the partner, and its confidentiality label (TLP) must not be
+        // stricter than the agreed maximum, the ceiling.
         let agreement = self.cx.agreements.find_permitting_agreement(&transfer, &partner);
         match agreement {
             Ok(entry) if tlp > entry.ceiling => {
@@ -195,6 +204,7 @@ impl RecordChecker<'_, '_> {
             OriginProofStatus::Invalid
         });
 
+        // List the import even if it is faulty, so that the auditor sees everything that arrived.
         Some(LoggedImport {
             leaf: current.index,
             time: transfer.time,
@@ -205,11 +215,16 @@ impl RecordChecker<'_, '_> {
             tlp,
             format: short_format_name(&share.media_type).into(),
             proof: proof_status,
+
+            // Filled in later, if the partner's records show which file carried the object.
             file: None,
         })
     }
 
-    /// Verifies the proof that an imported object comes from a partner's hub, and was meant for this one.
+    /// Verifies that an object imported from another consortium, described by `share`, was really published by a
+    /// hub there and was meant for the importing hub. `link` is the kind of connection that the two consortia
+    /// agreed on. Returns the original publisher, or `NotChecked` if we lack the partner's keys. An error says why
+    /// the import is invalid.
     fn verify_origin(
         &self,
         proof: &OriginProof,
@@ -217,6 +232,7 @@ impl RecordChecker<'_, '_> {
         transfer: &TransferContext,
         link: Option<PartnerLinkKind>,
     ) -> Result<OriginProofStatus, String> {
+        // The import must cite as its source exactly the log entry that the proof is about.
         if share.parents != Some(vec![proof.claimed_leaf_ref()]) {
             return Err("the record must name the leaf in its origin proof as its only parent".to_owned());
         }
@@ -228,6 +244,8 @@ impl RecordChecker<'_, '_> {
         };
         let origin = match proof.verify(share, rosters, &agreements.verifier) {
             Ok(origin) => origin,
+
+            // Our copy of the partner's member list is too old, which is no fault of the import.
             Err(error) if error.needs_newer_roster() => return Ok(OriginProofStatus::NotChecked),
             Err(error) => return Err(format!("its origin is not proven: {}", format_error(&error))),
         };
@@ -237,6 +255,8 @@ impl RecordChecker<'_, '_> {
         if origin.sent_to.is_some_and(|receiver| receiver != this_hub) {
             return Err("its origin sent it to another hub".to_owned());
         }
+
+        // Over a bridge, a partner may pass on its own members' objects, but not a third consortium's.
         if link == Some(PartnerLinkKind::Bridge) && origin.imported_from.is_some() {
             return Err("the partner had itself imported it, and a bridge allows only one hop".to_owned());
         }

@@ -25,9 +25,13 @@ impl AuditLimitations {
         Self(list)
     }
 
-    /// Adds what the logs in scope do not show: later entries, actual recipients, and erased or omitted records.
+    /// Adds sentences to `list`, the part of the audit report that says what the audit could not prove, so that a
+    /// clean result is not taken for more than it is. These are about what the audited logs do not show: later
+    /// entries, actual recipients, and erased or omitted records. Each is added only if it applies.
     fn add_record_limits(list: &mut Vec<String>, logs: &[LogReport]) {
         let in_scope = || logs.iter().filter(|log| log.in_scope);
+
+        // The logs end at different times. Only up to the earliest of them is the picture complete.
         if let Some(newest) = in_scope().filter_map(|log| log.newest).min() {
             list.push(format!(
                 "The logs in scope are shown up to {}. Only a newer bundle from another hub can reveal later entries.",
@@ -35,6 +39,7 @@ impl AuditLimitations {
             ));
         }
 
+        // A verified decision shows who should have got the data, but not who really did.
         if in_scope().any(|log| log.records.releases_confirmed > 0) {
             list.push(
                 "The recipients of keys and TLP:RED views are taken from the sender's own records. Only the receipts in \
@@ -43,11 +48,13 @@ impl AuditLimitations {
             );
         }
 
+        // An erased record leaves its log entry (leaf) behind, but its handling restrictions can no longer be read.
         let erased: u64 = in_scope().map(|log| log.records.erased).sum();
         if erased > 0 {
             list.push(format!("The records of {erased} leaves were erased: their markings could not be compared."));
         }
 
+        // An export for a certain period or certain hubs leaves the other records out.
         let left_out: u64 = in_scope().map(|log| log.records.openings_out_of_scope).sum();
         if left_out > 0 {
             list.push(format!(
@@ -57,13 +64,15 @@ impl AuditLimitations {
         }
     }
 
-    /// Adds what the auditor's choice of hubs and records leaves out.
+    /// Adds sentences to `list`, the part of the audit report that says what the audit could not prove. These are
+    /// about what the auditor's own choice of hubs and records leaves out.
     fn add_scope_limits(
         list: &mut Vec<String>,
         request: &ReplayRequest<'_>,
         options: &ReplayOptions<'_>,
         logs: &[LogReport],
     ) {
+        // If only the dealings with certain hubs were requested, the audited hub made the selection itself.
         if !options.concerning.is_empty() {
             let hubs = sanitise_for_terminal(&options.concerning.join(", "));
             list.push(format!(
@@ -71,6 +80,8 @@ impl AuditLimitations {
             ));
         }
 
+        // A hub that had to restart its log has several, called generations. Name each earlier one that was left
+        // out.
         for log in logs.iter().filter(|log| is_omitted_generation(log, logs)) {
             list.push(format!(
                 "The earlier generation {} is not in scope. `--hub` includes it, and `cresset export --generation` \
@@ -79,6 +90,7 @@ impl AuditLimitations {
             ));
         }
 
+        // Who shared what with whom is only in the private records.
         if request.public_only {
             list.push("Only public records were audited: decisions and receipts were not replayed.".to_owned());
         }

@@ -54,8 +54,9 @@ pub struct LogReport {
 }
 
 impl LogReport {
-    /// Builds the report on a log that was replayed to its end. `worst_finding` is the worst verdict among its
-    /// findings.
+    /// Builds the audit report's section on a log that was verified (replayed) to its end. `in_scope` says whether
+    /// the log is itself under audit. `confirmations` and `confirmed_until` say how far other hubs have vouched for
+    /// it, in entries and in time. `worst_finding` is the verdict of its most serious fault, if it has any.
     pub(crate) fn from_replay(
         replay: &LogReplay,
         in_scope: bool,
@@ -63,6 +64,7 @@ impl LogReport {
         confirmed_until: Option<u64>,
         worst_finding: Option<Verdict>,
     ) -> Self {
+        // Even a log without faults gets the best verdict only if enough other hubs have confirmed it.
         let verdict = compute_log_verdict(replay, &confirmations, worst_finding);
 
         Self {
@@ -84,13 +86,17 @@ impl LogReport {
             policies: replay.records.policies.changes.clone(),
             policies_omitted: replay.records.policies.omitted,
             records: replay.records.counts.clone(),
+
+            // The same verdict as above, in a form that can be compared when the overall result is worked out.
             judged: verdict,
         }
     }
 
-    /// Builds the report on a log that could not be replayed to its end, from what the bundle's manifest says about
-    /// it.
+    /// Builds the audit report's section on a log whose verification broke off, for example at a bad signature.
+    /// Only what the export claims about the log (`listed`) is shown; all that verification would have established
+    /// stays empty. `in_scope` says whether the log is itself under audit.
     pub(crate) fn for_failed_replay(listed: &BundledLog, in_scope: bool, worst_finding: Option<Verdict>) -> Self {
+        // Use the verdict of the most serious fault. Even if none was recorded, the log must not pass.
         let verdict = worst_finding.unwrap_or(Verdict::Invalid);
 
         Self {

@@ -181,7 +181,9 @@ impl RosterReport {
 }
 
 impl Report {
-    /// Builds the report. Its verdict is the worst among the bundles, the logs in scope, and any fork or forgery in other logs.
+    /// Assembles the final audit report from its finished sections (`parts`) and the faults collected on the way
+    /// (`accumulator`). The overall verdict is the worst among the hubs' exports (bundles) and the logs under
+    /// audit. Other logs count only if they show a forgery or two conflicting histories.
     pub(crate) fn from_parts(
         request: &ReplayRequest<'_>,
         options: &ReplayOptions<'_>,
@@ -189,20 +191,25 @@ impl Report {
         mut accumulator: ReplayAccumulator,
     ) -> Self {
         let ReportParts { consortium, bundles, chosen_by, logs, rosters, notices, alerts, transfers, titles } = parts;
+
+        // An audit that examined nothing must not pass.
         if logs.is_empty() && accumulator.findings.worst_of_bundles().is_none() {
             accumulator.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
         let worst = overall_verdict(&accumulator.findings, &logs);
 
+        // Tell the reader what this audit cannot prove.
         let mut limits = AuditLimitations::for_replay(request, options, &logs);
         if !transfers.is_empty() {
             limits.0.push(self::transfers::LIMIT.to_owned());
         }
 
-        // Confirmations mean nothing if the logs are unanchored, forked or invalid.
+        // Say how far other hubs have vouched for the logs, unless the logs themselves cannot be trusted.
+        // Verdicts are ordered from best to worst, and `Unanchored` is the first that means this.
         let confirmation =
             if worst < Verdict::Unanchored { ConfirmationSummary::from_logs(&request.demand, &logs) } else { None };
 
+        // Both lists have a maximum length, and come with the number of entries that did not fit.
         let (objects, objects_omitted) = accumulator.journeys.into_parts();
         let (findings, findings_omitted) = accumulator.findings.into_parts();
         Self {

@@ -196,22 +196,29 @@ impl Report {
 }
 
 impl RosterReport {
-    /// Writes the version of the member list, and then one line for each irregular event in its history.
+    /// Writes the audit report's lines on the roster, the consortium's member list: its current version, and then
+    /// one line for each irregular event in its history. Normally there is exactly one roster of each version,
+    /// signed by a quorum of the consortium's officers.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "roster version {}, {} active hubs", self.version, self.active_hubs)?;
 
+        // Versions made by the emergency procedure, which works without the officers.
         for version in &self.rescued {
             writeln!(
                 out,
                 "roster version {version} was authorised by the hubs and the root key, without a quorum of officers"
             )?;
         }
+
+        // Version numbers under which conflicting rosters were signed.
         for version in &self.twins {
             writeln!(
                 out,
                 "officers signed several rosters of version {version}: keys were misused, or a mistake was made"
             )?;
         }
+
+        // Hubs that an officer shut out for a limited time.
         for SuspensionReport { hub, officer, from, until, reason } in &self.suspensions {
             writeln!(
                 out,
@@ -273,7 +280,8 @@ impl LogReport {
         Ok(())
     }
 
-    /// Writes how many releases the replay confirmed, and counts those that have a command of their own.
+    /// Writes the audit report's lines on one hub's releases, its logged decisions to share an object. A release is
+    /// confirmed if running the sharing rules again gave the logged results. A hub without releases gets no lines.
     fn write_release_counts(&self, out: &mut String) -> std::fmt::Result {
         let RecordCounts { releases_confirmed, releases_not_confirmed, decisions, .. } = self.records;
         let total = releases_confirmed + releases_not_confirmed;
@@ -282,6 +290,8 @@ impl LogReport {
                 out,
                 "  decisions: {releases_confirmed} of {total} releases confirmed, {decisions} decisions re-evaluated"
             )?;
+
+            // How often the addressees (audiences) and the recipients' own receipts agreed with those results.
             let RecordCounts { audiences_confirmed, receipts_confirmed, .. } = self.records;
             writeln!(
                 out,
@@ -289,6 +299,8 @@ impl LogReport {
             )?;
         }
 
+        // Two special kinds of sharing are only counted, with the command that shows the details. The first gives
+        // older objects to hubs that joined later.
         if self.records.history_releases > 0 {
             let releases = self.records.history_releases;
             writeln!(
@@ -296,6 +308,8 @@ impl LogReport {
                 "  history for new members: {releases} releases, which `cresset-audit releases --history` lists"
             )?;
         }
+
+        // The second lets hubs find out which values they have in common without disclosing the others.
         if self.records.matching_views > 0 {
             let views = self.records.matching_views;
             writeln!(out, "  private matching: {views} views, which `cresset-audit matches` lists")?;

@@ -24,7 +24,9 @@ use crate::records::history::{NO_GRANT, find_grant_violation};
 use crate::release::{ReleaseEvaluation, evaluate_release};
 use crate::verdict::Verdict;
 
-/// Checks the private records that the bundle adds to `log`, and advances the log's progress past them.
+/// Continues the running audit of a hub with the private records, such as sharing decisions, in its latest export.
+/// Starts where the previous export ended, and advances the position in `log`, so that each record is checked once.
+/// `tree` is our own verified Merkle tree of the log. Faulty records are added to `findings`.
 pub(super) fn check_private_records(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
@@ -38,7 +40,11 @@ pub(super) fn check_private_records(
     // Only leaves that are already verified and stored in `tree` can authenticate a record.
     for entries in reader.read_entries(progress.size..end.min(log.verified.size)) {
         for (index, entry) in entries? {
+            // Level 0 of the tree holds the hashes of the log's entries (leaves).
             ensure_valid(entry.leaf.hash() == tree.read_node(0, index)?, "the leaves do not match their checkpoint")?;
+
+            // An entry only commits to its record. Check the record if the export reveals it, or else note it as
+            // missing.
             if let Some(opening) = &entry.opening {
                 let faults = check_record(reader, progress, &policies, index, &entry.leaf, opening)?;
                 report_faults(reader, index, faults, findings);
@@ -113,7 +119,10 @@ fn check_record(
     check_release(reader, progress, policies, index, leaf, opening)
 }
 
-/// Evaluates a hub's logged decision to share an object again, and returns its faults.
+/// Checks a hub's logged decision to share an object, by running the sharing rules (policy) again. `leaf` is the
+/// log entry at `index`, and `opening` reveals its record. `progress` knows which policy was in force at that
+/// point, and counts the decisions checked. Returns each fault with its severity; an empty list means that the
+/// decision holds.
 fn check_release(
     reader: &LogReader<'_>,
     progress: &mut PrivateProgress,
@@ -136,6 +145,8 @@ fn check_release(
     let policy_fault = PolicyTracker::resume(progress.policy.clone()).find_release_fault(&share, chain, policies);
     let evaluation =
         evaluate_release(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), chain, policies);
+
+    // Giving older objects to a hub that joined later also needs a grant that allows it.
     let grant_fault = find_history_fault(reader, &evaluation, table_bytes);
 
     let mut faults = evaluation.faults;

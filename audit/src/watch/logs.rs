@@ -91,7 +91,10 @@ fn report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFindings) -> 
     Ok(())
 }
 
-/// Verifies and stores the new leaves. After an error, `log` and `findings` are unchanged.
+/// Extends the auditor's copy of a hub's log with the new entries (leaves) in an export. Their hashes are stored in
+/// the Merkle `tree`, whose root must then match a checkpoint, the hub's signed statement of the log's size and
+/// root. Does nothing without new entries or a usable checkpoint. After an error, `log` and `findings` are
+/// unchanged.
 pub(super) fn append_new_leaves(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
@@ -103,6 +106,8 @@ pub(super) fn append_new_leaves(
     let Some(end) = reader.find_end_of_new_leaves(known_size, Prerequisite::Leaves)? else { return Ok(()) };
     let path = reader.paths().checkpoint_at(TreeSize(end));
     let Some(signed) = reader.verify_checkpoint(&path, end)? else { return Ok(()) };
+
+    // Keys that the log has already replaced must not extend it, since a thief could backdate a checkpoint.
     if !may_extend(reader, log, signed.timestamp.0) {
         return Ok(());
     }
@@ -195,7 +200,9 @@ fn compute_root_from_bundle(reader: &LogReader<'_>, known: u64, end: u64) -> Int
     Ok(Some(frontier.root()))
 }
 
-/// Updates `log` with an entry's public record, and reports an entry that is invalid, unknown, or proves a fork.
+/// Updates what the auditor knows about a hub's `log` with the entry at `index`. Looks only at public records,
+/// which every hub can read. Adds a finding if the entry is invalid, too new for this program, or proves a fork:
+/// that some hub has signed two conflicting histories of its log.
 fn apply_public_record(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
@@ -206,6 +213,7 @@ fn apply_public_record(
     const UNKNOWN: &str = "it has records of a later version; use a newer cresset-audit";
     let mut report = |kind: FindingKind, message: String| findings.push((kind, reader.entry.origin.clone(), message));
 
+    // A CLOSE record must be the last entry of a log.
     if log.is_closed {
         report(FindingKind::Invalid, "leaves follow the CLOSE of the log".to_owned());
     }
@@ -219,10 +227,13 @@ fn apply_public_record(
         Ok(PublicShare::Heads(share)) => log.heads.extend(share.heads.iter().map(|head| (head.log, *head))),
         Ok(PublicShare::Close(_)) => log.is_closed = true,
         Ok(PublicShare::Evidence(share)) => match identify_forked_log(reader, &share) {
+            // Valid proof counts against the accused log, and invalid proof against the one that presents it.
             Ok(origin) => findings.push((FindingKind::Fork, origin, FORK.to_owned())),
             Err(reason) => report(FindingKind::Invalid, format!("leaf {index}: {reason}")),
         },
         Ok(_) => {}
+
+        // Content from a newer version is no fault of the hub. Any other decoding error is.
         Err(ShareError::Codec(_, CodecError::UnknownContent)) => report(FindingKind::NotReplayed, UNKNOWN.to_owned()),
         Err(error) => report(FindingKind::Invalid, format!("leaf {index}: {}", format_error(&error))),
     }

@@ -137,14 +137,22 @@ impl WatchStatus {
         text
     }
 
-    /// The status in the text format of Prometheus. The roster's rules keep the label values free of special characters.
+    /// Renders the state of the continuous audit as Prometheus gauges, so that monitoring can raise an alarm on a
+    /// finding or on a hub that has stopped exporting. `now` is reported as the time of the last scan. Label values
+    /// need no escaping: the rules for the member list keep hub and log names free of special characters.
     pub fn to_metrics(&self, now: UnixSeconds) -> String {
+        // A sample is the text that follows the metric's name, such as `{kind="fork"} 0`. Every kind of finding
+        // gets one, even if its count is zero.
         let findings = KINDS.map(|(_, kind, _)| {
             let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
             format!("{{kind=\"{kind}\"}} {total}")
         });
         let exports: Vec<String> = self.exports.iter().map(|(hub, time)| format!("{{hub=\"{hub}\"}} {time}")).collect();
+
+        // This sample has no labels, which leaves only the space and the value.
         let scanned = [format!(" {}", now.0)];
+
+        // These have one sample for each log.
         let checkpoints = self.format_log_metric_samples(|log| log.newest);
         let confirmed = self.format_log_metric_samples(|log| log.confirmed_size);
 
@@ -208,7 +216,10 @@ fn format_gauge(name: &str, help: &str, samples: &[String]) -> String {
     text
 }
 
-/// Returns the findings that describe the present, and end with their cause.
+/// Lists what is wrong right now in a continuous audit, to which hubs regularly deliver exports of their logs.
+/// Unlike proof of a forgery, these findings are not stored: an overdue export, for example, is no longer reported
+/// once it arrives. Each finding is its kind, what it is about, and a message. `roster` is the member list, if one
+/// is known.
 fn find_current_problems(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &WatchLimits) -> NewFindings {
     let mut findings = Vec::new();
 

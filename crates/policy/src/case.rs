@@ -148,12 +148,17 @@ fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
     }
 }
 
-/// Reads a test case's `context` table, in which only `ownCountry` is required.
+/// Reads the `context` table of a test case that an operator wrote for their sharing rules. It gives the
+/// circumstances of the decision under test: who decides, when, and to whom the data is addressed. Only
+/// `ownCountry`, the deciding hub's country, is required. Absent flags are false.
 fn read_context(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseError> {
     let own_country = context.read_country("ownCountry")?.ok_or_else(|| context.missing_key_error("ownCountry"))?;
+
+    // The default is a fixed time, so that a test gives the same result on any day.
     let now = context.read_time("now")?.unwrap_or(NOW);
 
     let mut situation = DecisionContext {
+        // The lane is the priority. `only` limits the data to the hubs that were addressed.
         lane: context.read_enum("lane")?.unwrap_or(Lane::Normal),
         only: context.read_flag("only")?,
         addressed_groups: context.read_groups("addressedGroups")?.unwrap_or_default(),
@@ -162,17 +167,23 @@ fn read_context(mut context: CaseTableReader<'_>) -> Result<DecisionContext, Cas
         exercise: context.read_flag("exercise")?,
         ..DecisionContext::new(now, own_country)
     };
+
+    // `direct` (not relayed) and `history` (older data for a new member) share one stored flag. Set it only when
+    // true, so that the absence of one key does not clear the other.
     if context.read_flag("direct")? {
         situation = situation.with_direct_delivery(true);
     }
     if context.read_flag("history")? {
         situation = situation.with_history(true);
     }
+
+    // For a withdrawal: whether the requester owns the object. For an export: the channel that it leaves by.
     situation.owner = context.read_flag("owner")?;
     if let Some(destination) = context.read_enum("surface")? {
         situation = situation.with_destination(destination);
     }
 
+    // Any key that was not read above is an error, so that a misspelling cannot go unnoticed.
     context.reject_unknown_keys()?;
     Ok(situation)
 }
@@ -180,8 +191,9 @@ fn read_context(mut context: CaseTableReader<'_>) -> Result<DecisionContext, Cas
 /// The default time of a case: the start of 2026.
 const NOW: UnixSeconds = UnixSeconds(1_767_225_600);
 
-/// Reads a test case's `resource` table, in which only `tlp` is required. Returns the marking, and puts the facts
-/// about the whole object into `situation`.
+/// Reads the `resource` table of a test case that an operator wrote for their sharing rules. It describes the
+/// imaginary data to be decided on. Returns the data's handling restrictions (its marking), and stores the facts
+/// about the whole object in `situation`. Only `tlp` is required.
 fn read_marking_and_object_facts(
     mut resource: CaseTableReader<'_>,
     situation: &mut DecisionContext,
@@ -189,6 +201,7 @@ fn read_marking_and_object_facts(
     situation.object = read_object_facts(&mut resource, situation.own_country)?;
 
     let class = MarkingClass {
+        // The two standard labels: TLP limits who may see the data, and PAP what they may do with it.
         tlp: resource.read_enum("tlp")?.ok_or_else(|| resource.missing_key_error("tlp"))?,
         pap: resource.read_enum("pap")?.unwrap_or(Pap::Amber),
         // Who may receive it.

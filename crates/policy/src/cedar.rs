@@ -173,13 +173,19 @@ impl EntityBuilder {
         Ok(entity)
     }
 
-    /// Builds the attributes that Cedar rules read as `resource.*`.
+    /// Describes a piece of data to the Cedar policy engine, as the attributes that rules read in conditions such
+    /// as `resource.tlp == "RED"`. `class` holds the data's handling restrictions and what was detected in it, and
+    /// `object` the facts about the document that it belongs to. Rules never see the content itself.
     fn build_resource_attributes(&self, inputs: &ResourceInputs) -> HashMap<String, Expr> {
         let ResourceInputs { class, object, own_country, embargoed, expired, identifier } = inputs;
+
+        // An object without a recorded origin is this hub's own.
         let origin_country = match object.origin {
             Some(origin) => origin.country,
             None => *own_country,
         };
+
+        // Why the data waits for a person's review. An empty string means that it does not.
         let hold_reason = match class.held {
             Some(reason) => encode_enum(reason),
             None => encode_text(""),
@@ -188,16 +194,19 @@ impl EntityBuilder {
         let mut attributes = build_record([
             ("kind", encode_enum(object.kind)),
             ("originCountry", encode_country(&origin_country)),
+            // Who may see it (TLP), what they may do with it (PAP), and who is excluded.
             ("tlp", encode_enum(class.tlp)),
             ("tlpIsDefault", Expr::new_bool(class.tlp_is_default)),
             ("pap", encode_enum(class.pap)),
             ("notReleasableTo", encode_countries(&class.not_releasable_to)),
             ("notReleasableToHubs", self.encode_hubs(&class.not_releasable_to_hubs)),
+            // Whom it identifies, and whether it has been blurred, such as an address reduced to its network.
             ("role", encode_enum(class.identifier_role)),
             ("generalised", Expr::new_bool(*identifier == IdentifierForm::Generalised)),
             ("personalData", Expr::new_set(class.findings.personal_data.iter().map(|data| encode_enum(*data)))),
             ("victimCountries", encode_countries(&class.findings.victim_countries)),
             ("victimSectors", Expr::new_set(class.findings.victim_sectors.iter().map(|sector| encode_enum(*sector)))),
+            // Further conditions on when and how it may be used.
             ("held", hold_reason),
             ("classified", Expr::new_bool(class.classified)),
             ("exercise", Expr::new_bool(class.exercise)),
@@ -236,9 +245,12 @@ impl EntityBuilder {
         ]
     }
 
-    /// Builds exactly the context attributes that the schema declares for the action.
+    /// Describes the circumstances of a decision to the Cedar policy engine, as the attributes that rules read
+    /// under `context`. The schema declares different attributes for each action, and this builds exactly those.
     fn build_context(&self, input: &DecisionInput) -> Vec<(String, Expr)> {
         let situation = &input.situation;
+
+        // Every action gets the time, the priority (lane) and the deciding hub's country.
         let mut context = build_record([
             ("now", encode_seconds(situation.now.0)),
             ("lane", encode_enum(situation.lane)),
@@ -247,12 +259,16 @@ impl EntityBuilder {
 
         let mut insert = |key: &str, value| context.insert(key.to_owned(), value);
         match input.question {
+            // Sending to or through another hub: is it older data for a new member, is it for the addressees only,
+            // which groups are addressed, and is it part of an exercise?
             PolicyAction::Release | PolicyAction::Relay => {
                 insert("history", Expr::new_bool(situation.is_history()));
                 insert("only", Expr::new_bool(situation.only));
                 insert("addressedGroups", encode_groups(&situation.addressed_groups));
                 insert("exercise", Expr::new_bool(situation.exercise));
             }
+
+            // Accepting data from another hub: who are we, and did it come directly or through a relay?
             PolicyAction::Admit => {
                 insert("ownGroups", encode_groups(&situation.own_groups));
                 insert("direct", Expr::new_bool(situation.is_direct_delivery()));
@@ -260,9 +276,13 @@ impl EntityBuilder {
                     insert("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
                 }
             }
+
+            // Taking an object back: does the requester own it?
             PolicyAction::Withdraw => {
                 insert("owner", Expr::new_bool(situation.owner));
             }
+
+            // Handing data out: through which channel, such as a block list? Empty if none is given.
             PolicyAction::Export => {
                 let surface = match situation.destination() {
                     Some(destination) => encode_enum(destination),

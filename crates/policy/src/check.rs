@@ -102,8 +102,9 @@ struct PolicyChecker<'a> {
 }
 
 impl<'a> PolicyChecker<'a> {
-    /// Parses, validates and loads one policy statement. Stops at the first stage that finds errors, and records
-    /// them.
+    /// Checks one rule from an operator's Cedar policy file in four stages: size, syntax, types, and loading into
+    /// the engine. The first stage that fails adds its errors to `self.findings` and ends the check of this rule.
+    /// Rules are checked one by one, so that a mistake in one does not hide those in the others.
     fn check_and_load_statement(&mut self, statement: Statement<'a>) {
         // Check the size first, because deep nesting could overflow the parser's stack.
         if let Some(excess) = bounds::find_exceeded_limit(statement.text) {
@@ -117,19 +118,23 @@ impl<'a> PolicyChecker<'a> {
             Err(errors) => return self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(&errors)),
         };
 
-        // Cedar only warns of a rule that can never apply. Here it is an error, since its author relies on it.
+        // Check names and types against the schema. Cedar only warns of a rule that can never apply;
+        // here that is an error, since its author relies on it.
         let result = self.builder.validator().validate(&parsed, ValidationMode::Strict);
         if result.validation_errors().next().is_some() || result.validation_warnings().any(is_impossible_policy_warning)
         {
             return self.add_validation_errors(statement, &result);
         }
 
-        // Use the engine's own loader, so that whatever passes here also loads in a hub.
+        // Use the engine's own loader, so that whatever passes here also loads in a hub. It takes a set of rules
+        // (a bundle), so wrap this rule in one, with a placeholder name and version.
         let bundle = PolicyBundle::overlay("", 1, self.layer, statement.text);
         if let Err(error) = self.builder.add_bundle(&bundle) {
             return self.add_load_error(statement, &error);
         }
 
+        // The rule is valid. Pass on Cedar's warnings, and keep it for the checks that compare rules with each
+        // other.
         for warning in result.validation_warnings() {
             self.add_cedar_diagnostic(Severity::Warning, statement, &DetailedError::from(warning));
         }

@@ -41,17 +41,20 @@ pub struct RuleExplanation {
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// Explains every decision on a recipient, in the order of the units.
+/// Explains why one hub gets, or does not get, each part (unit) of an object. `table` holds the recorded decisions,
+/// and `recipient` is the hub's index in it. Units that look the same to the rules form a class and share one
+/// explanation; the explanations are returned in the order of the units.
 ///
-/// `engine` holds the bundles that the table names; rules that it does not know are left out.
+/// `engine` holds the rule sets that the table names; rules that it does not know are left out.
 pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<DecisionExplanation> {
     let released = table.released_classes(recipient);
 
-    // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
+    // The author is named once for the whole object. So if one shared unit requires removing the author's name
+    // (stripping attribution), that holds for all of them.
     let mut released_answers = released.iter().filter_map(|class| table.answer(*class, recipient));
     let strips_attribution = released_answers.any(|answer| answer.obligations.contains(&STRIP));
 
-    // Parts of the object that look the same to policy form a class, and share one explanation.
+    // For each class, look up the recorded result and the facts that it was based on.
     let mut explanations = Vec::new();
     for (class, units) in group_units_by_class(table) {
         let Some(answer) = table.answer(class, recipient) else { continue };
@@ -59,6 +62,7 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
         let is_released = released.contains(&class);
 
         explanations.push(if is_released {
+            // Shared: list the conditions attached (obligations), and the rules that permit it.
             let mut obligations: BTreeSet<Obligation> = answer.obligations.iter().copied().collect();
             if strips_attribution {
                 obligations.insert(STRIP);
@@ -66,6 +70,7 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
             let reasons = explain_rules(engine, &input, &answer.rules);
             DecisionExplanation { units, outcome: Outcome::Permit, reasons, obligations }
         } else {
+            // Withheld: by a rule of its own, or because the hub may not have the object at all.
             explain_withheld(engine, &input, answer, units)
         });
     }

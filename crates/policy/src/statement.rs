@@ -29,8 +29,9 @@ pub(crate) fn split_statements(text: &str) -> Vec<Statement<'_>> {
     statements
 }
 
-/// Replaces each byte of a comment or a string literal with a space, so that offsets into the result also fit
-/// `text`.
+/// Blanks out the comments and string literals of Cedar policy text, so that callers can search for syntax without
+/// being misled, for example by a semicolon in a string. Each byte becomes one space, so an offset into the result
+/// is also valid in `text`.
 pub(crate) fn mask_strings_and_comments(text: &str) -> String {
     #[derive(PartialEq)]
     enum LexerState {
@@ -45,6 +46,7 @@ pub(crate) fn mask_strings_and_comments(text: &str) -> String {
     while let Some(character) = characters.next() {
         let mut bytes_to_mask = character.len_utf8();
         match (&state, character) {
+            // A string or a line comment begins. Its delimiters are masked too.
             (LexerState::Code, '"') => state = LexerState::Quotes,
             (LexerState::Code, '/') if characters.peek() == Some(&'/') => state = LexerState::Comment,
             // Only ASCII code is copied. Everything else is masked below.
@@ -58,6 +60,8 @@ pub(crate) fn mask_strings_and_comments(text: &str) -> String {
                     bytes_to_mask += escaped.len_utf8();
                 }
             }
+
+            // A string ends at its closing quote, and a comment at the end of the line.
             (LexerState::Quotes, '"') | (LexerState::Comment, '\n') => state = LexerState::Code,
             _ => {}
         }

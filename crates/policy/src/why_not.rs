@@ -106,7 +106,10 @@ pub fn why_not(
     suggestions
 }
 
-/// Finds the smallest sets of changes under which policy permits all `inputs`. Stops early when `budget` is spent.
+/// Answers "what would it take for this hub to get the data?" by trial: applies changes, such as naming the hub or
+/// lowering a label, to copies of `inputs`, and asks the policy again. Returns a few alternative sets of changes
+/// that get all `inputs` permitted, smallest first. `groups` are the hub's sharing groups. Stops early when
+/// `budget`, the number of tries left, is spent.
 fn find_minimal_change_sets(
     engine: &Engine,
     inputs: &[DecisionInput],
@@ -123,7 +126,7 @@ fn find_minimal_change_sets(
                 return solutions;
             }
 
-            // A set that contains a smaller solution is not minimal.
+            // If naming the hub is enough, there is no point in suggesting that together with something else.
             if includes_known_solution(&changes, &solutions) {
                 continue;
             }
@@ -171,13 +174,16 @@ fn list_combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<Suggeste
     all
 }
 
-/// Lists the changes that could turn a denied release into a permitted one, in no particular order. `groups` are
-/// the recipient's sharing groups.
+/// Lists what a publisher could change so that a hub gets data that the sharing rules now withhold from it. These
+/// are only candidates, in no particular order: the caller tries them against the rules. `groups` are the sharing
+/// groups that the hub belongs to. The list is empty if the recipient is not a hub.
 fn list_candidate_changes(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
     let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return Vec::new() };
+
+    // Relax the data's own handling restrictions (its marking).
     let mut changes = list_marking_changes(marking, hub, situation);
 
-    // Publish differently, or later.
+    // Address the hub by name or through one of its groups, or stop limiting the data to the addressees.
     if !hub.named {
         changes.push(SuggestedChange::NameHub);
     }
@@ -187,15 +193,20 @@ fn list_candidate_changes(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> 
     if situation.only {
         changes.push(SuggestedChange::WithoutOnly);
     }
+
+    // Wait for an embargo to end.
     if let Some(embargo_end) = marking.not_before
         && situation.now < embargo_end
     {
         changes.push(SuggestedChange::Wait(embargo_end));
     }
+
+    // This part is exercise data in a real object, so mark the whole object as an exercise.
     if marking.exercise && !situation.exercise {
         changes.push(SuggestedChange::WholeExercise);
     }
 
+    // Change the hub's own standing, for example by adding it to a group.
     changes.extend(list_membership_changes(marking, hub));
     changes
 }
@@ -270,11 +281,14 @@ fn apply_changes(input: &DecisionInput, changes: &[SuggestedChange]) -> Decision
 }
 
 impl SuggestedChange {
-    /// Edits the input of a release decision as if this change had been made, so that policy can be asked again.
+    /// Simulates this suggestion, to find out whether it would let a hub get data that is now withheld. Edits only
+    /// `input`, the facts that the sharing rules decide on: the receiving `hub`, the data's handling restrictions
+    /// (`marking`), and the circumstances of publishing (`situation`).
     fn apply(&self, input: &mut DecisionInput) {
         let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return };
 
         match self {
+            // Publish differently: to other addressees, not only to the addressees, later, or as an exercise.
             Self::NameHub => hub.named = true,
             Self::AddressGroup(group) => {
                 hub.groups.insert(*group);
@@ -286,16 +300,24 @@ impl SuggestedChange {
                 marking.exercise = true;
                 situation.exercise = true;
             }
+
+            // A reviewer declares that the value identifies an attacker, and not someone who needs protection.
             Self::AttackersIdentifier => {
                 marking.identifier_role = IdentifierRole::Attacker;
                 // An attacker's identifiers are not personal data and have no coarser forms.
                 marking.findings.personal_data.clear();
                 marking.findings.coarser.clear();
+
+                // If that question was why the data was held for review, the hold ends.
                 if marking.held == Some(HeldReason::UnknownRole) {
                     marking.held = None;
                 }
             }
+
+            // Once an unreadable label is corrected, the data no longer waits for review.
             Self::CorrectLabel => marking.held = None,
+
+            // A recipient must pass both the allow list, if there is one, and the deny list.
             Self::AllowCountry(country) => {
                 if let Some(allowed) = &mut marking.releasable_to {
                     allowed.insert(*country);
@@ -312,7 +334,8 @@ impl SuggestedChange {
             Self::LiftGroups => marking.groups = None,
             Self::KeepLonger => marking.destroy_by = None,
             Self::Relabel(Reverse(label)) => {
-                // The same change is applied to a unit and its container. It must not tighten either.
+                // Only ever lower the confidentiality label (TLP). The same change is applied to a part and to
+                // its whole document, and one of them may be lower already.
                 if marking.tlp > *label {
                     marking.tlp = *label;
                     marking.tlp_is_default = false;

@@ -81,8 +81,10 @@ fn open_store(hub: &HubConfig) -> Result<Store, NodeError> {
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
 }
 
-/// Restores a backup. This machine's fence (the last signed checkpoint) is kept, so that the node detects the restore.
-/// A hub on PostgreSQL is restored into the data directory, and migrated from there.
+/// Runs `cresset restore`: verifies the named backup, or else the newest, and installs it as the hub's data.
+///
+/// The fence, a record of the last log state that this machine signed, is deliberately kept. From it the hub
+/// notices at start-up that its database has gone back in time, and avoids signing a second history.
 pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output: Output) -> NodeCommandResult {
     let directory = to_absolute_path(&arguments.directory)?;
     let name = match &arguments.name {
@@ -94,6 +96,8 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
 
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
     let staged = StagedRestore::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
+
+    // Never restore over existing data. On PostgreSQL, also take the lease that keeps other writers out.
     let lease = check_empty_and_acquire_lease(&config.hub)?;
 
     // Put the backup in place. Parts that the hub can run without cause only warnings.
@@ -102,14 +106,16 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     warnings.extend(restore_attachments(config, &directory));
 
-    // The backup's roster could belong to another consortium than its manifest claims.
+    // The restored files could name another consortium than the backup's manifest claims. This call then fails.
     data_dir.set_consortium(&consortium)?;
     let has_fence = has_fence_file(&config.hub);
 
+    // A hub on PostgreSQL is first restored into the data directory, and migrated from there.
     if let Some(lease) = lease {
         move_into_postgres(&config.hub, &lease)?;
     }
 
+    // Tell the operator which kinds of data have gone back to their older state.
     let rolled_back = cresset_hub::datasets::restore_notes();
     let response =
         BackupResponse { warnings, rolled_back, ..build_backup_response(&directory, &name, &restored.manifest, 0) };
@@ -143,15 +149,19 @@ fn move_into_postgres(hub: &HubConfig, lease: &Lease) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// Restores the wrapped keys, and carries over what the restore must not undo: operator actions, revocations and
-/// erasures. Returns a warning for each that could not be carried over.
+/// Restores the hub's encrypted key files from the `staged` backup, and carries over what a restore must not undo.
+/// Going back to Monday's backup must not revive an account that was disabled on Tuesday, for example. Fails if the
+/// keys cannot be restored; anything that cannot be carried over is returned as a warning.
 fn restore_keys_and_security_state(
     hub: &HubConfig,
     data_dir: &DataDir,
     backups: &Path,
     staged: &StagedRestore,
 ) -> Result<Vec<String>, NodeError> {
+    // A restore does not overwrite this directory, so everything that must survive is merged into it.
     let fence_dir = hub.fence_dir();
+
+    // The journal records what operators did, so that their actions stay in force.
     let mut warnings = Vec::from_iter(lost_journal_warning(&fence_dir));
     if let Err(error) = journal::merge_from_backup(backups, &fence_dir, &hub.data_dir) {
         warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
@@ -166,6 +176,7 @@ fn restore_keys_and_security_state(
         warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
     }
 
+    // Values that were erased, such as personal data, must stay barred from being published again.
     if let Err(error) = merge_from_backups(backups, &fence_dir) {
         warnings.push(format!(
             "values that were erased after this backup may be published again; erase them again: {error}"

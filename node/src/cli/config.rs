@@ -31,7 +31,9 @@ struct ConfigCheckReport {
     warnings: Vec<String>,
 }
 
-/// Validates the configuration at `path`, and prints its effective settings with any warnings.
+/// Runs `cresset config check`, with which an operator tests the configuration at `path` before starting the hub.
+/// Returns the first error found. Otherwise prints the effective settings, including defaults, and warns of those
+/// that are valid but risky or unusable.
 pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeCommandResult {
     // Load the file and the files that it names. Any error here fails the check.
     let config = Config::load(path)?;
@@ -40,13 +42,14 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
     config.check_siem()?;
     let routing = config.hub.network.routing().map_err(ConfigError::from)?;
 
+    // Collect the settings to print, validating the storage and data lake sections on the way.
     let mut settings = list_settings(&config, &detectors, &routing);
     settings.extend(check_storage_settings(&config)?);
 
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
     settings.extend(list_optional_services(&config));
 
-    // These problems do not fail the check.
+    // Collect the warnings. The two `list_and_check` calls also add their sections to `settings`.
     let mut warnings = warn_of_subject_claims(&config);
     warnings.extend(warn_of_unlimited_assistants(&config));
     warnings.extend(list_and_check_sources(&config, &mut settings));
@@ -57,7 +60,8 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
         &config.hub.data_dir,
     ));
 
-    // Last, so that a file that is not installed yet hides no invalid setting.
+    // Check what a start needs on this machine. This comes last, so that a file that is not installed yet
+    // hides no invalid setting.
     preflight::check_startable(&config)?;
 
     let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
@@ -110,7 +114,9 @@ fn warn_of_local_attachments(backend: BackendKind, attachments: &Path, data_dir:
     })
 }
 
-/// Lists the effective settings that every hub has, as `(key, value)` in display order.
+/// Lists the settings that every hub has, as `(key, value)` in the order in which `cresset config check` prints
+/// them. The values are the effective ones, with defaults filled in and absent ones spelt out as "none" or
+/// "nowhere". `detectors` and `routing` were loaded from the same configuration.
 fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&'static str, String)> {
     let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
     let listen = if listen.is_empty() { "nowhere: outgoing connections only".to_owned() } else { listen.join(", ") };
@@ -119,24 +125,30 @@ fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> V
         ("data_dir", config.hub.data_dir.display().to_string()),
         ("keys", describe_key_store(&config.hub.keys)),
         ("former_keys", config.hub.former_keys.as_ref().map_or("none".to_owned(), describe_key_store)),
+        // Connections to other hubs.
         ("network.listen", listen),
         ("network.networks", config.hub.network.networks.join(", ")),
         ("network.proxy", routing.proxy.as_ref().map_or("none".to_owned(), ToString::to_string)),
         ("network.use_carriers", routing.use_carriers.to_string()),
+        // The shift converts bytes to MiB.
         ("network.carrier_mib_per_s", (routing.carrier_bytes_per_s.get() >> 20).to_string()),
+        // Local administration, and the hub's signed log.
         ("api.socket", config.api.socket.display().to_string()),
         ("metrics.listen", config.metrics.listen.to_string()),
         ("log.sign_wait_s", config.hub.log.sign_wait_s.to_string()),
         ("log.gate_wait_s", config.hub.log.gate_wait_s.to_string()),
         ("log.fence_dir", config.hub.fence_dir().display().to_string()),
+        // Services for the country's own tools and people.
         ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("console.listen", config.console.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("national.default_pap", join_or_none(&config.national.default_pap.format_entries())),
         ("notify", join_or_none(config.notify.iter().map(|channel| &channel.name))),
+        // Disk use.
         ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
         ("storage.relay_bytes", format_byte_size(config.hub.storage.relay_bytes)),
         ("attachments.directory", config.attachments_dir().display().to_string()),
         ("attachments.bytes_max", format_byte_size(config.attachments.bytes_max)),
+        // What the hub needs to know to recognise sensitive content.
         ("policy.internal_networks", join_or_none(&config.hub.policy.internal_networks)),
         ("policy.internal_domains", join_or_none(&config.hub.policy.internal_domains)),
         ("policy.networks_file", format!("{} networks known", detectors.networks.len())),
@@ -170,9 +182,13 @@ fn warn_of_unlimited_assistants(config: &Config) -> Option<String> {
     oidc.assistant_audience.is_none().then(|| warning.to_owned())
 }
 
-/// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.
+/// Checks the external servers from which the hub fetches threat data, for `cresset config check`. Adds each one to
+/// the printed `settings`, and returns a warning for each that is unusable, for example because its key file cannot
+/// be read. Only the local setup is checked: nothing is sent.
 fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
     let mut report = SourceReport { settings, warnings: Vec::new() };
+
+    // Each kind has its own configuration type. `egress` holds the settings for the outgoing connection.
     for server in &config.misp {
         report.add_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
     }
@@ -183,7 +199,7 @@ fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, Str
         report.add_server("taxii", &source.name, &source.url, source.egress(), source.key_file.as_deref());
     }
 
-    // The URL of a download can have a query, which is not shown.
+    // Advisories (CSAF) and lists are plain downloads. Their URL's query could hold a secret, and is not shown.
     for source in &config.csaf {
         let url = strip_query_and_fragment(source.url.as_str());
         report.add_server("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
@@ -198,6 +214,7 @@ fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, Str
         );
     }
 
+    // Reference data, such as lists of exploited vulnerabilities.
     report.add_catalogues(config);
     report.warnings
 }

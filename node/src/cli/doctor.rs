@@ -30,9 +30,13 @@ struct DoctorOutput {
     checks: Vec<Finding>,
 }
 
-/// Runs all checks and prints their findings. A failed check does not stop the others, but sets the exit code.
+/// Runs `cresset doctor`: checks everything that the hub configured at `path` depends on, and prints each result
+/// with a remedy for any problem. A failed check does not stop the others, but sets the exit code.
 pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
+
+    // This command is needed most when something is broken, so carry on even if the storage cannot be opened or the
+    // hub's daemon does not answer.
     let data_dir =
         DataDir::from_backend(&crate::storage::open_for_reading(&config.hub).unwrap_or_default(), &config.hub);
     let client = ControlClient::new(&config.api.socket);
@@ -44,7 +48,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     let mut checks = vec![environment::check_daemon(&daemon)];
     checks.extend(check_stored_data(&config, status));
 
-    // Keys and membership.
+    // The device that holds the keys (token), the hub's membership, and whatever is about to expire.
     checks.extend(token::check_token(&config, &data_dir));
     checks.extend(membership::check_membership(&data_dir, &config.hub.network.networks));
     checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
@@ -63,9 +67,13 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     // This machine.
     checks.push(environment::check_clock(&data_dir, &peers));
     checks.push(environment::check_disk_space(&config));
+
+    // The fence records what the hub last signed. It is checked here only if the database is local.
     if config.hub.storage.backend == BackendKind::Embedded {
         checks.push(environment::check_fence(&config));
     }
+
+    // A standby waits to take over from another process, and does not serve on the hub's ports yet.
     if !environment::is_standby(&daemon) {
         checks.extend(environment::check_ports(&config, is_running));
     }

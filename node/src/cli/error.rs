@@ -143,7 +143,9 @@ impl NodeError {
         std::iter::successors(self.source(), |cause| (*cause).source()).map(|cause| cause.to_string())
     }
 
-    /// Maps the error to the exit code that tells scripts and systemd what kind of failure it was.
+    /// Maps the error to the exit code that tells scripts and systemd what kind of failure it was, so that they can
+    /// tell a busy hub from damaged data without parsing messages. The same cause can arrive wrapped by different
+    /// layers, which is why some patterns are nested.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Command(error) => error.exit_code(),
@@ -158,16 +160,19 @@ impl NodeError {
                 | StorageError::Postgres(PostgresError::Settings { .. }),
             ) => ExitCode::Usage,
 
-            // The token failed, or refused the PIN.
+            // The device that holds the keys (token) failed, or refused the PIN.
             Self::PinsDiffer => ExitCode::Token,
             Self::KeyStore(error)
             | Self::DataDir(DataDirError::KeyStore(error))
             | Self::Start(StartError::Hub(
                 HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
             )) => {
-                // A distinct code stops systemd from restarting the hub, which would submit the same PIN again.
+                // A distinct code stops systemd from restarting the hub. Each restart would submit the same PIN,
+                // until the device locks itself.
                 if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
             }
+
+            // The same holds for an additional, read-only process.
             Self::Replica(crate::replica::ReplicaOpenError::Start(StartError::Hub(
                 HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
             ))) if error.forbids_login() => ExitCode::PinRefused,
@@ -192,7 +197,9 @@ impl NodeError {
         }
     }
 
-    /// Says what the user can do about the error, if anything is known.
+    /// Returns the advice that is printed below the error message: the command to run, the setting to change or the
+    /// guide to read. Returns `None` if there is none. Wrapped errors that have advice of their own are asked for
+    /// it.
     fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Command(error) => return error.hint(),
@@ -201,7 +208,7 @@ impl NodeError {
             Self::Config(ConfigError::Parse { .. }) => "docs/reference/configuration.md explains every key",
             Self::Socket(error) => error.hint(),
 
-            // The token and its PIN.
+            // The device that holds the keys (token). It locks after too many failed logins, so the hints mention them.
             Self::KeyStore(KeyStoreError::PinRefused) => {
                 "run the command again with the right PIN; this counted as one failed login"
             }
@@ -216,7 +223,7 @@ impl NodeError {
             }
             Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
 
-            // Setting up and enrolling.
+            // Setting up and joining the consortium. The desk is the online service that issues certificates.
             Self::Desk { source: DeskError::Rejected { .. }, .. } => {
                 "try again when the officers have signed the roster and a running hub or the issuing CA has it"
             }

@@ -44,12 +44,14 @@ use crate::config::{Config, DEFAULT_PATH};
 use crate::features::Features;
 use crate::telemetry::{self, LogFormat};
 
-/// Runs the command that the process was started with.
+/// The entry point of the `cresset` program: parses the command line, sets up logging, runs the command and returns
+/// its exit code. With `--json`, results and errors are both printed as JSON for scripts.
 pub fn main() -> ProcessExitCode {
     let cli: Cli = cresset_cli::parse(&HELP);
     telemetry::init_logging(cli.log_format, cli.verbose);
     let output = Output { json: cli.json };
 
+    // Handled here and not by the argument parser, so that the version can be printed as JSON too.
     if cli.version {
         version::run(output);
         return ExitCode::Ok.into();
@@ -65,6 +67,7 @@ pub fn main() -> ProcessExitCode {
         return ExitCode::Usage.into();
     };
 
+    // A command prints its own results. Errors are printed here, each kind with its own exit code.
     match dispatch_command(command, &cli.config, output) {
         Ok(code) => code.into(),
         Err(error) => {
@@ -263,10 +266,11 @@ pub(crate) enum Command {
     Config(ConfigCommand),
 }
 
-/// Dispatches a command to its handler. `config` is the path of the configuration file.
+/// Runs the handler of a `cresset` subcommand, and returns its exit code. `config` is the path of the configuration
+/// file. Each arm loads it only if needed, since commands such as `init` must work without one.
 fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
     let outcome = match command {
-        // These work on the hub's own files and token, and have this crate's error type.
+        // These work on the hub's own files and keys. They already have this crate's error type, so they return directly.
         Command::Init(arguments) => return init::run(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::validate_and_print_config(config, output),
         Command::Doctor => return doctor::run_and_print_checks(config, output),
@@ -354,6 +358,8 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Impact(arguments) => impact::commands::run(&new_control_client(config)?, arguments, output),
         Command::Contacts(arguments) => contacts::commands::run(&new_control_client(config)?, arguments, output),
         Command::Leave(arguments) => leaving::commands::run(&new_control_client(config)?, arguments, output),
+
+        // Some policy commands work offline, so the client is created only on demand.
         Command::Policy(command) => return policy::commands::run(command, || new_control_client(config), output),
         Command::Orders => orders::commands::list_operator_actions(&new_control_client(config)?, output),
         Command::Status => status::commands::show_status(&new_control_client(config)?, output),
@@ -394,6 +400,8 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Renew(arguments) => renewal::commands::run(&new_control_client(config)?, arguments, output),
         Command::Export(arguments) => export::commands::run(&new_control_client(config)?, arguments, output),
     };
+
+    // Convert the other crates' error type into ours.
     Ok(outcome?)
 }
 

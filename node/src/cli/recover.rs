@@ -50,10 +50,9 @@ pub(crate) struct RecoverArguments {
     pub(crate) welcome: Option<PathBuf>,
 }
 
-/// Rebuilds a lost data directory from the recovery file, the token and the other hubs.
-///
-/// With `--request`, only writes a request for a new welcome file. Exits with `Pending` if something is still
-/// missing.
+/// Runs `cresset recover`, which rebuilds a hub after the loss of its disk. It draws on the recovery file that the
+/// operator kept offline, the key device (token), and the copies that other hubs hold. Exits with `Pending` if
+/// something is still missing.
 pub(crate) fn recover_hub_or_request_welcome(
     config: &Config,
     arguments: &RecoverArguments,
@@ -61,23 +60,30 @@ pub(crate) fn recover_hub_or_request_welcome(
 ) -> NodeCommandResult {
     let file = load_recovery_keys(&DataDir::new(&config.hub), arguments)?;
 
-    // A token without ML-DSA leaves those keys on disk, and without them this hub cannot authenticate to others.
+    // If the token cannot hold post-quantum (ML-DSA) keys, they were on the lost disk. Unless they have been
+    // restored by now, this hub cannot authenticate to the others.
     let keys = key_stores::open(config)?;
     if keys.pq_custody() == PqCustody::Software && matches!(authentication_keys(&*keys).as_deref(), Ok([])) {
         return Err(NodeError::SoftwareKeysMissing);
     }
 
+    // Connecting also needs the welcome file, with the hub's certificate and the member list. With `--request`,
+    // only write a request for a new one.
     if let Some(path) = &arguments.request {
         return write_welcome_request(&*keys, &file, arguments, path, output);
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
+
+    // Look for the journal of operators' actions now, before the recovery starts the hub and writes files.
     let lost_journal = lost_journal_warning(&config.hub.fence_dir());
     let mut report = runtime.block_on(recover_from_peers(config, keys, &file, arguments))?;
     report.warnings.extend(lost_journal);
     runtime.shutdown_timeout(THREADS_DEADLINE);
 
     output.print(&report, format_report);
+
+    // Openings are the records behind the log's entries, and envelopes the encrypted objects that the hub sent.
     let is_complete = report.openings.missing.is_empty() && report.envelopes.missing == 0;
     Ok(if is_complete { ExitCode::Ok } else { ExitCode::Pending })
 }
@@ -188,7 +194,9 @@ fn install_welcome(data_dir: &DataDir, keys: &dyn KeyStore, arguments: &RecoverA
     Ok(())
 }
 
-/// Restores the hub's files, and then runs a node for as long as it takes to fetch its log from the other hubs.
+/// Rebuilds a hub that lost its disk: restores its files from the recovery `file`, then runs it just long enough to
+/// fetch its own log back from the other hubs, which all keep a copy. Returns what was recovered. A hub may have
+/// had several logs in succession, so this starts again if it turns out to be fetching an outdated one.
 async fn recover_from_peers(
     config: &Config,
     keys: Arc<dyn KeyStore>,
@@ -206,7 +214,8 @@ async fn recover_from_peers(
 
     loop {
         let backend = storage::open_for_writing(&config.hub)?;
-        // A recovery supplement (written at key renewal) may contain newer keys than the restored database.
+        // The recovery files may hold newer keys than the copy that the database keeps for standby processes,
+        // so discard that copy.
         StandbyKeySync::discard_snapshot(&backend, &config.hub)?;
 
         eprintln!("asking other hubs which log this hub writes now");
@@ -215,9 +224,11 @@ async fn recover_from_peers(
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {
             recovered = recover::recover_hub(&node.services.lifecycle, &file.pair, |progress| eprintln!("{progress}")) => Some(recovered),
-            // The hub that was asked first had an outdated roster, so start again.
+            // A newer member list names a later log: the hub that we asked first was out of date.
             () = current_log::wait_until_superseded(&node.services.lifecycle) => None,
         };
+
+        // Stop the node in either case, before returning or trying again.
         node.stop().await;
 
         if let Some(recovered) = recovered {

@@ -94,8 +94,9 @@ pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) 
     outcome
 }
 
-/// Runs the hub until it is told to stop or fails, and restarts it within this process for any other
-/// [`StopReason`].
+/// The main loop of `cresset run`: runs the hub until it is told to stop or fails. For any other [`StopReason`],
+/// such as a new configuration, the hub is restarted within this process, and keeps its open `keys`. Several
+/// processes may share one database; the one that holds the lease is the writer, and standbys wait to take over.
 async fn run_hub_with_restarts(
     config_file: &Path,
     mut config: Config,
@@ -103,6 +104,9 @@ async fn run_hub_with_restarts(
     arguments: &RunArguments,
 ) -> NodeCommandResult {
     let mut signals = Signals::install(config_file).map_err(NodeError::Runtime)?;
+
+    // Carried from one run to the next: how long to wait after a disk error, the configuration to fall back on, and
+    // why this process has to wait for the lease.
     let mut reopen_pause = Duration::ZERO;
     let mut previous_config = None;
     let mut standby_cause = StandbyCause::Start;
@@ -115,6 +119,8 @@ async fn run_hub_with_restarts(
         } else {
             run_as_writer(&config, keys.clone(), &mut signals, reopen_pause, standby_cause).await
         };
+
+        // After a lost lease the database settings are known to work, so the next run retries on database errors.
         standby_cause = match result {
             Ok(StopReason::LeaseLost(_)) => StandbyCause::LostLease,
             _ => StandbyCause::Start,
@@ -140,6 +146,8 @@ async fn run_hub_with_restarts(
                 tracing::info!("reloading the configuration");
                 previous_config = Some(std::mem::replace(&mut config, *next));
             }
+
+            // The member list now gives this hub a new log, which the next start picks up.
             StopReason::NextGeneration => {
                 tracing::info!("the roster lists the next generation of this log: starting with it")
             }
@@ -148,6 +156,8 @@ async fn run_hub_with_restarts(
             }
             StopReason::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: reopening the database");
+
+                // Back off if the disk keeps failing soon after each restart.
                 reopen_pause = next_reopen_pause(reopen_pause, started.elapsed());
             }
         }
@@ -181,7 +191,9 @@ impl StopReason {
     }
 }
 
-/// Waits to become the writer (the one process that may write to the store), then runs the node. `Err` means it did not start.
+/// Runs the hub once, and returns why it stopped; `Err` means that it did not start. For failover, several
+/// processes may share one database, but only the holder of its lease may write. So this first waits for the lease,
+/// and gives it back at the end. `reopen_pause` delays reopening the database after a disk error.
 async fn run_as_writer(
     config: &Config,
     keys: Arc<dyn KeyStore>,
@@ -189,8 +201,10 @@ async fn run_as_writer(
     reopen_pause: Duration,
     standby_cause: StandbyCause,
 ) -> Result<StopReason, NodeError> {
+    // Bind the operators' socket first, so that their commands get an answer even while we wait.
     let (control, _socket_file) = socket::bind_socket(&config.api.socket)?;
 
+    // Metrics are served throughout. `role` tells them whether this process is waiting or writing.
     run_with_monitoring(config, async |role| {
         // Wait as a standby until the lease is ours, unless a signal comes first.
         let backend = tokio::select! {
@@ -255,7 +269,9 @@ async fn run_with_monitoring(
     result
 }
 
-/// Runs the node with its control API and gateways until it stops.
+/// Starts the hub and its servers, waits for a reason to stop, shuts everything down in order, and returns that
+/// reason. An error means that the hub did not start. `control` is the socket for operators' commands, and `role`
+/// tells monitoring what this process is doing.
 async fn run_node(
     config: &Config,
     backend: &StorageBackend,
@@ -265,6 +281,7 @@ async fn run_node(
     signals: &mut Signals,
     reopen_pause: Duration,
 ) -> Result<StopReason, NodeError> {
+    // Start the core, then prepare what clients talk to. If that fails, the running core must be stopped again.
     let authority = config.build_timestamp_client()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
     let frontends = match open_writer_frontends(config, &node) {
@@ -284,9 +301,17 @@ async fn run_node(
     let is_embedded = backend.lease().is_none();
     let stop_reason = tokio::select! {
         next = signals.wait_for_stop_or_reload(config, &domain) => StopReason::from_signal(next),
+
+        // This process has lost its exclusive right to write to the shared database.
         reason = standby::wait_for_lease_loss(backend) => StopReason::LeaseLost(reason),
+
+        // The member list now gives this hub a new log to write.
         () = succession::wait_until_listed(lifecycle) => StopReason::NextGeneration,
+
+        // A local database must be reopened once its disk works again after an error.
         () = repair::wait_for_disk_recovery(lifecycle, reopen_pause), if is_embedded => StopReason::DiskIsBack,
+
+        // Neither the core's essential tasks nor the servers should ever end by themselves.
         ended = node.services.tasks.wait_for_failure() => StopReason::Failed(NodeError::Task(ended)),
         _ = tasks.running.join_next() => {
             StopReason::Failed(NodeError::Runtime(io::Error::other("a server task stopped unexpectedly")))
@@ -308,7 +333,9 @@ fn announce_stop(reason: &StopReason, role: &watch::Sender<ProcessRole>) {
     role.send_replace(ProcessRole::Changing);
 }
 
-/// Starts the control API, the HTTPS listener and all background work. Returns their tasks and the hub's domain.
+/// Starts everything around the hub's running core: the operators' control API, the HTTPS listener and all
+/// background work. Features are the hub's integrations, such as MISP or block lists; `authority` is the optional
+/// time-stamping service. Returns the tasks, which the caller must shut down, and the hub's domain.
 fn start_servers(
     node: &Node,
     frontends: WriterFrontends,
@@ -317,8 +344,13 @@ fn start_servers(
     role: &watch::Sender<ProcessRole>,
 ) -> (ServerTasks, String) {
     let WriterFrontends { features, console, https } = frontends;
+
+    // Features keep extracts of each object, such as its lines in a block list. Prepare the one job that keeps them
+    // all current; it is spawned below.
     let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
     let extracting = features.context.access.clone().keep_extracts_updated(extractors);
+
+    // Tell monitoring that this process is now the active one.
     role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
 
     // Operators use the control socket. HTTPS, for all other clients, is optional.
@@ -331,6 +363,8 @@ fn start_servers(
 
     tasks.spawn_housekeeping(node, &features, extracting.boxed());
     tasks.spawn_features(node, &features, console, authority);
+
+    // Keep the hub names that the service log shows in step with the member list.
     tasks.spawn_until_stopped(register_names_on_roster_change(node.services.log.membership.subscribe()).boxed());
 
     // The features are dropped here: they would keep the database open after the node has stopped.

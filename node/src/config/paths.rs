@@ -69,7 +69,8 @@ fn collect_key_store_paths<'c>(keys: &'c mut KeyStoreConfig, paths: &mut Vec<&'c
     }
 }
 
-/// Returns the paths of files and directories in all sections of the configuration, so that they can be rewritten.
+/// Returns mutable references to the paths of files and directories in all sections of the configuration, so that
+/// the caller can resolve the relative ones in a single loop. A new setting that holds a path must be added here.
 fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     let hub = &mut config.hub;
     let national = &mut config.national;
@@ -90,7 +91,7 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
 
-    // Connectors and exports.
+    // Connections to external systems, and exports. Each kind of section may be absent, and most may be repeated.
     paths.extend(config.misp.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.feed.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.taxii.iter_mut().flat_map(|section| section.paths()));
@@ -106,6 +107,7 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.audit_export.iter_mut().map(|section| &mut section.directory));
 
+    // Flattening skips the optional settings that are `None`.
     paths.extend(optional.into_iter().flatten());
     paths
 }

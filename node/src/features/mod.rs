@@ -66,7 +66,9 @@ pub(crate) enum FeatureError {
 }
 
 impl Features {
-    /// Constructs every feature, without starting its background work. `directory` holds their files.
+    /// Constructs and wires up every feature: the parts around the hub's core, such as its MISP and TAXII
+    /// interfaces, alerts and block lists. Nothing runs yet; the caller starts their routes and background work.
+    /// `directory` holds their files, and `misp_connectors` lists the MISP servers and feeds to synchronise with.
     pub(crate) fn open(
         node: &Node,
         accounts: Arc<Accounts>,
@@ -77,6 +79,8 @@ impl Features {
         let services = &node.services;
         let status = &node.control.status;
         let national = &config.national;
+
+        // The context is the features' shared access to the core and to user accounts.
         let context = GatewayContext {
             submissions: node.submissions.clone(),
             ..GatewayContext::new(services, accounts.clone(), national.default_pap.clone())
@@ -94,8 +98,12 @@ impl Features {
         let transfers = Arc::new(TransferService::new(&context, services, &config.transfer_out, &config.transfer_in));
         let feeds = Arc::new(FeedsGateway::new(&context).with_sources(&config.list));
         let block_lists = feeds.block_lists.clone();
+
+        // The notifier reports both alerts and the hub's own problems.
         let conditions = HubConditions { status: status.clone(), accounts };
         let notifier = Arc::new(Notifier::new(&context, alerts.clone(), Arc::new(conditions), &config.notify)?);
+
+        // The status service was created before these two features, so tell it about them now.
         status.block_lists.register(&block_lists);
         status.transfers.register(&transfers);
 
@@ -136,6 +144,8 @@ impl Features {
             notifier,
             node.attachments.clone(),
         ];
+
+        // Regular exports for the auditor exist only if they are configured.
         if let Some(section) = &config.audit_export {
             let export = ScheduledExport::new(node.control.export.clone(), section.clone(), &config.hub.data_dir);
             all.push(Arc::new(export));

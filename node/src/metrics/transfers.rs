@@ -9,9 +9,11 @@ use prometheus_client::registry::Registry;
 
 use super::values::{Labels, saturate_to_i64};
 
-/// Registers the metrics of each outgoing and incoming transfer, and how many incoming ones have each kind of
-/// problem.
+/// Adds the Prometheus metrics for transfers, which carry objects to or from another consortium as numbered files.
+/// Each configured transfer gets series labelled with its name and direction. The registry is built anew for each
+/// scrape, so counters start at zero and are raised to the totals in `status`.
 pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatus) {
+    // Create four empty counter families and three empty gauge families.
     let [files, objects, withdrawals, skipped] = std::array::from_fn(|_| Family::<Labels, Counter>::default());
     let [last_file, missing, set_aside] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
 
@@ -29,6 +31,8 @@ pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatu
         objects.get_or_create(&labels).inc_by(import.totals.objects);
         withdrawals.get_or_create(&labels).inc_by(import.totals.withdrawals);
         last_file.get_or_create(&labels).set(saturate_to_i64(import.last_imported.unwrap_or(0)));
+
+        // Only the receiving side can skip objects, notice a gap in the file numbers, or refuse a file.
         skipped.get_or_create(&labels).inc_by(import.totals.skipped);
         missing.get_or_create(&labels).set(saturate_to_i64(import.missing_file_count()));
         set_aside.get_or_create(&labels).set(saturate_to_i64(import.set_aside.len() as u64));
@@ -41,6 +45,8 @@ pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatu
     registry.register("transfer_last_file_timestamp_seconds", "POSIX time of the last file; 0 for none", last_file);
     registry.register("transfer_missing_files", "Files whose numbers were not imported", missing);
     registry.register("transfer_set_aside_files", "Refused files that are still in the directory", set_aside);
+
+    // Also count how many incoming transfers have each kind of problem.
     register_import_problems(registry, status);
 }
 

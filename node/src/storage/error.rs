@@ -28,7 +28,9 @@ pub(crate) enum StorageError {
 }
 
 impl Diagnostic for StorageError {
-    /// Describes the error for an operator, with a hint on what to do.
+    /// Describes the error for an operator, with a hint on what to do. A hub keeps its data either in an embedded
+    /// database in its data directory or in PostgreSQL, and `cresset migrate` moves it between the two. Most of
+    /// these errors stop the hub from using, or overwriting, the wrong one.
     fn problem(&self) -> Problem {
         match self {
             // The configuration does not fit where the hub's data is.
@@ -78,6 +80,7 @@ impl Diagnostic for StorageError {
                 "stop the standbys, then the writer, and repeat the command",
             ),
 
+            // Database errors bring their own hints. The rest have only their message.
             Self::Postgres(error) | Self::Files(DataDirError::Postgres(error)) => error.problem(),
             Self::NoGateway | Self::Files(..) => Problem::new(self),
         }

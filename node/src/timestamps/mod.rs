@@ -108,16 +108,21 @@ impl HubFeature for Timestamper {
 }
 
 impl Connector for Timestamper {
-    /// Obtains a time stamp for the newest checkpoint, and says when to run next.
+    /// One run of the periodic job that has an outside authority time-stamp the hub's log, as independent proof of
+    /// when its entries existed. What is stamped is the newest checkpoint, the log's signed size and root hash. The
+    /// result tells the scheduler when to run again: after the usual interval (`Idle`), after a given delay, or
+    /// with back-off.
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         let interval_s = self.authority.every;
         let is_first_step = !self.has_started;
         self.has_started = true;
 
+        // After a restart, continue the schedule from the last stored stamp, instead of asking again at once.
         if is_first_step && let Some(last) = find_last_stamp_time(&self.store, &self.log.id) {
             return Ok(StepProgress::Postponed(self.resume_schedule(last)));
         }
 
+        // Request the stamp, and publish the outcome for the status report and metrics.
         let outcome = self.authority.timestamp_newest_checkpoint(&self.log, &self.store).await;
         self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
         match outcome {
@@ -126,8 +131,10 @@ impl Connector for Timestamper {
                 Ok(StepProgress::Idle)
             }
 
-            // There is no checkpoint without a time stamp, so look again soon.
+            // There was nothing new to stamp, so look again soon.
             Ok(None) => Ok(StepProgress::Postponed(Duration::from_secs(interval_s.min(RECHECK_SECONDS)))),
+
+            // The authority answered with an HTTP error. Respect its `Retry-After` header.
             Err(error @ StampError::Status(_, retry_after)) => {
                 Err(ConnectorFailure::new(&error).with_retry_after(retry_after))
             }
@@ -137,16 +144,20 @@ impl Connector for Timestamper {
 }
 
 impl AuthorityClient {
-    /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
+    /// Asks the time-stamp authority to attest the current state of the hub's log, and stores its signed answer
+    /// (the token) for auditors. That state is the newest checkpoint: the log's name, size and root hash. Returns
+    /// the time that the authority stated, or `None` if there is no checkpoint or it has a token already.
     async fn timestamp_newest_checkpoint(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
         let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: newest.head.size, root: newest.head.root };
+
+        // Tokens are kept under a name made from the log's size, in `cursors`, the store's table of small values.
         let name = cresset_timestamp::response_path(&log.id, checkpoint.size);
         if store.cursors.cursor(&name)?.is_some() {
             return Ok(None);
         }
 
-        // Ask the RFC 3161 authority to sign the checkpoint together with a random nonce.
+        // Send an RFC 3161 request with a random nonce. The UUID serves only as a source of random bits.
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
         let query = cresset_timestamp::encode_request(&checkpoint, nonce)?;
         let request = self.remote.build_post_request().header(CONTENT_TYPE, "application/timestamp-query").body(query);

@@ -70,13 +70,18 @@ pub(crate) fn run_associate_command(command: &AssociateCommand) -> Result<Comman
     }
 }
 
-/// Writes an associate's request to join the consortium. Creates its encryption key if it has none.
+/// Writes the application of an associate: a body, such as an auditor, that joins the consortium without running a
+/// hub. The file states who applies and the public key to which hubs should encrypt data for it. Returns the text
+/// and JSON to print, with the digest by which the consortium's officers confirm that the file is genuine.
 fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
     let consortium = membership::parse_id(&arguments.consortium)?;
     let jurisdiction_error = |_| PkiError::bad_value("jurisdiction (two letters)", &arguments.jurisdiction);
     let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(jurisdiction_error)?;
+
+    // The document that proves the applicant's mandate is referred to only by its hash.
     let evidence = VettingEvidence { kind: MANDATE.to_owned(), digest: files::hash_evidence(&arguments.evidence)? };
 
+    // Open the applicant's key store. Its encryption key is created here if it has none yet.
     let holder = Keyholder::open(&arguments.member)?;
     let request = AssociateRequest {
         consortium,

@@ -43,7 +43,9 @@ pub(crate) struct OpeningsArguments {
     out: PathBuf,
 }
 
-/// Decrypts the audited hub's backups in another hub's bundle, and writes them out as the audited hub's own bundle.
+/// Lets an auditor examine a hub without that hub's help. Hubs keep encrypted backups of each other's private log
+/// records, and include them in their own audit exports (bundles). This decrypts the audited hub's backups from
+/// such a bundle, and writes a new directory that looks like the audited hub's own export.
 pub(super) fn decrypt_backups_into_bundle(arguments: &OpeningsArguments) -> Result<CommandReport> {
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
@@ -58,6 +60,8 @@ pub(super) fn decrypt_backups_into_bundle(arguments: &OpeningsArguments) -> Resu
     let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
     let auditor_key = encryption_key::load_key_pair(&Keyholder::open(&arguments.member)?)?;
     let DecryptedBackups { leaves, backups, unreadable } = bundle.decrypt_backups(&log, &auditor_key)?;
+
+    // Some backups may be for other keys, which is only reported. Fail if none could be read.
     if leaves.is_empty() {
         return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed: unreadable });
     }
@@ -160,19 +164,23 @@ impl AuditBundleDirectory {
         Some((BackedUpLeaf { index, opening: opened.opening, audit }, Backup::from_payload(&payload).ok()?))
     }
 
-    /// Writes the bundle that the owner of `log` would export: with that hub's private records, and without the exporting hub's.
+    /// Rewrites another hub's audit export (bundle) into `out`, as if the owner of `log` had made it. Every bundle
+    /// has the public records of all logs, but private records only for its own. So this drops the real exporter's
+    /// private records and adds the `decrypted` ones, which are keyed by log position. Returns the number of files.
     fn write_owner_bundle(&self, log: &LogId, decrypted: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
         let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
+
+        // Find the log of the hub that really made this bundle, unless that is the audited log itself.
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
 
         self.copy_public_files(&mut writer, log, exporter)?;
 
-        // The exporter's log keeps only its public openings.
+        // Records are stored in sidecar files. Rewriting the exporter's with an empty map leaves only the public ones.
         if let Some(exporter) = exporter {
             self.write_sidecars(&mut writer, &exporter, &BTreeMap::new())?;
         }
 
-        // The audited log gains the openings and audit records from its backups.
+        // The audited log gains its private records. Their auditor-only details go into files of their own.
         self.write_sidecars(&mut writer, log, decrypted)?;
         for leaf in decrypted.values() {
             if let Some(audit) = &leaf.audit {
@@ -180,6 +188,7 @@ impl AuditBundleDirectory {
             }
         }
 
+        // Finally, the table of contents must name the audited log as the bundle's own.
         let mut manifest = self.manifest.clone();
         for listed in &mut manifest.logs {
             listed.own = listed.log == *log;

@@ -86,13 +86,16 @@ pub(super) fn describe_step(step: &StepBody) -> String {
     format!("{}  {:<12} {what}  [{}]", clock::format_time(step.at), step.role, step.tool)
 }
 
-/// The page that is printed, signed by hand by everybody present, and kept with the root's token.
+/// Renders the paper record of the ceremony that founds a consortium. The page is printed, signed by hand by
+/// everybody present, and kept with the device that holds the root CA's key.
 pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
     let roster = &ceremony.draft.body;
     let id = ceremony.draft.consortium();
     let mut lines =
         vec![format!("FOUNDING OF `{}`, {}", roster.name, clock::format_time(roster.issued)), String::new()];
 
+    // The id is the trust anchor from which every member list (roster) is verified. Show it in three forms, with
+    // the long hexadecimal one split over two lines.
     lines.push("Consortium id, in hexadecimal, in digits for the telephone, and to scan:".to_owned());
     let hex = id.to_string();
     let (first_half, second_half) = hex.split_at(hex.len() / 2);
@@ -101,6 +104,7 @@ pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
     lines.extend(format_spoken_id(&id).iter().map(|groups| format!("  {groups}")));
     lines.extend(render_qr_code(&id, QrBackground::Paper));
 
+    // The fingerprints of what was created, and the officers, who hold the keys that sign member lists.
     lines.push(format!("Root certificate, SHA-256  {}", short_hex(&roster.root_certificate)));
     lines.push(format!("Transcript, SHA-256        {}", short_hex(&ceremony.head)));
     lines.push(format!("Officers, {} of {} sign every roster:", roster.quorum, roster.officers.len()));
@@ -108,6 +112,7 @@ pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
         lines.push(format!("  {}", format_officer(officer)));
     }
 
+    // Blank lines to sign on.
     lines.push(String::new());
     lines.push("Present (role, signature by hand):".to_owned());
     for officer in &roster.officers {

@@ -47,7 +47,9 @@ pub(super) struct CeremonyPlan {
 }
 
 impl CeremonyPlan {
-    /// Parses `plan.toml`, and checks everything that can be wrong before any key is made.
+    /// Parses `plan.toml`, in which the founders of a consortium agree on its name, its officers and its first
+    /// settings. Checks everything that can be wrong now, because a mistake found after the keys are made would
+    /// mean repeating the founding ceremony.
     pub(super) fn parse(text: &str) -> Result<Self, CeremonyError> {
         let file: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
         if !is_name(&file.name) {
@@ -65,6 +67,7 @@ impl CeremonyPlan {
             return Err(invalid_value_error("validity in days", file.days));
         }
 
+        // How hubs renew their certificates: at an online service (the desk), or by hand. This may be left open.
         let renewal = match &file.desk {
             Some(desk) => Some(desk.parse().map_err(|_| invalid_value_error("desk (HOST:PORT or `manual`)", desk))?),
             None => None,
@@ -76,6 +79,7 @@ impl CeremonyPlan {
             return Err(invalid_value_error("wire version (this program does not support it)", wire_version));
         }
 
+        // Keep the exact text too: the ceremony's signed steps build on its hash.
         Ok(Self { text: text.to_owned(), name: file.name, officers, quorum, days: file.days, renewal, wire_version })
     }
 

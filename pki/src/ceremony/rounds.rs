@@ -28,13 +28,16 @@ pub(super) struct CeremonyKeys {
 }
 
 impl CeremonyKeys {
-    /// Checks the first round of the founding ceremony, in which each officer and the issuing CA announce their
-    /// public keys in a signed step. `officer_steps` must be sorted by role, as in the plan.
+    /// Checks the first round of the ceremony that founds a consortium, and returns the verified public keys. In
+    /// this round, each officer (a future signer of the member list) and the CA that will certify hubs announce
+    /// their keys in a signed message, called a step. `officer_steps` must be sorted by role, as in `plan`, the
+    /// founders' written agreement.
     pub(super) fn verify_key_round(
         plan: CeremonyPlan,
         officer_steps: &[SignedCeremonyStep],
         issuing_step: &SignedCeremonyStep,
     ) -> Result<Self, CeremonyError> {
+        // Every step must quote this hash, which shows that all worked from the same plan.
         let plan_digest = plan.initial_digest();
         if officer_steps.len() != plan.officers.len() {
             return Err(CeremonyError::OtherOfficers);
@@ -46,12 +49,13 @@ impl CeremonyKeys {
             officers.push(check_officer_step(role, step, &plan_digest)?);
         }
 
+        // The same holds for the CA's step, which must announce a CA key and nothing else.
         let CeremonyAction::IssuingKey(issuing_key) = issuing_step.decode_expected(ISSUING, &plan_digest)?.act else {
             return Err(CeremonyError::Act(ISSUING.to_owned()));
         };
         issuing_step.check_signature(ISSUING, &StepSigner::Authority(issuing_key.clone()))?;
 
-        // The next round commits to this digest, so no step can be replaced later.
+        // Hash the plan and all steps into `head`. The next round quotes it, so no step can be replaced later.
         let round: Vec<&SignedCeremonyStep> = officer_steps.iter().chain([issuing_step]).collect();
         Ok(Self { plan, head: digest_after_round(&plan_digest, &round), officers, issuing: issuing_key })
     }

@@ -37,13 +37,15 @@ struct Server {
 
 type Client = ConnectInfo<SocketAddr>;
 
-/// Serves the issuing service's HTTP routes until SIGINT or SIGTERM, and then lets open requests finish.
+/// Runs the HTTP service (the desk) at which hubs get and renew their certificates, and exchange versions of the
+/// signed member list (roster). Serves at `address` until SIGINT or SIGTERM, and then lets open requests finish.
 pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::io::Result<()> {
     let listener = ConnectionLimitListener::listen(address).await?;
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
     tracing::info!(address = %axum::serve::Listener::local_addr(&listener)?, "the issuing desk is open");
 
+    // Limit how many requests are processed, and how many rosters are uploaded, at the same time.
     let server = Server {
         service: Arc::new(service),
         workers: Arc::new(Semaphore::new(WORKERS)),
@@ -52,6 +54,7 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
     let router = Router::new()
         .route("/v1/status", get(handle_status))
         .route("/v1/rosters", post(handle_roster_upload))
+        // A download is a POST, because the hub sends a request that identifies it.
         .route("/v1/rosters/{version}", post(handle_roster_download))
         .route("/v1/certificate", post(handle_certificate))
         .route("/v1/welcome", post(handle_welcome))
@@ -65,7 +68,8 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
             _ = terminated.recv() => {}
         }
     };
-    // axum provides `ConnectInfo` for a custom listener only through `tap_io`.
+    // Handlers need the client's address. For a custom listener, axum provides it only through `tap_io`,
+    // hence the closure that does nothing.
     axum::serve(listener.tap_io(|_| {}), router).with_graceful_shutdown(shutdown).await
 }
 

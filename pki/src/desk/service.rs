@@ -98,14 +98,19 @@ impl IssuingService {
         Ok(list.to_der().map_err(CertificateError::from)?)
     }
 
-    /// Authenticates an active hub's renewal request, and returns the hub with a certificate chain for its TLS key.
+    /// Handles a hub's request for a TLS certificate, with no person involved. The request must be signed by a hub
+    /// that is active in the newest member list (roster) of `chain`. Returns that hub, and three DER certificates:
+    /// its own, the issuing CA's and the root's.
     fn authenticate_and_certify(
         &self,
         chain: &RosterChain,
         request: &[u8],
     ) -> Result<(CertificateApplicant, [Vec<u8>; 3])> {
-        // An enrolment request is refused here: it is not signed by the authentication key that the roster lists now.
+        // Parse only to insist on a renewal request. `read` below would also take an application to join,
+        // which is not signed by the authentication key that the roster lists now.
         RenewalRequest::from_bytes(request)?;
+
+        // Take the newest roster, unless it is in dispute, and verify the request against it.
         let roster = chain.settled()?;
         let applicant = CertificateApplicant::read(request, &roster)?;
         let hub = &applicant.hub;
@@ -114,11 +119,12 @@ impl IssuingService {
             return Err(PkiError::NotListed(hub.to_string()));
         }
 
+        // Issue one at a time, so that two concurrent requests cannot both get a new certificate.
         let _issuing = self.issuing.lock().unwrap_or_else(PoisonError::into_inner);
         let authority = self.load_authority()?;
         crl::check_not_revoked(&authority, hub, key)?;
 
-        // Repeated requests get the same certificate, so that a hub cannot fill the register.
+        // Repeated requests get the same recent certificate, so that a hub cannot fill the CA's records.
         let certificates = match find_reusable_certificate(&authority, hub, key)? {
             Some(recent) => authority.build_chain(&recent)?,
             None => authority.issue_hub_certificate_chain(chain, hub, key)?,

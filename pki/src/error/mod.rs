@@ -225,9 +225,12 @@ impl PkiError {
         Self::BadValue { what, value: value.to_string() }
     }
 
-    /// The program's exit code for this error: 1 failure, 2 usage, 5 not found, 7 token, 9 integrity.
+    /// Returns the exit code that tells a script what kind of error this is: 1 failure, 2 usage, 5 not found, 7
+    /// token, 9 integrity. All Cresset programs share these numbers. The order of the arms matters, because special
+    /// cases, such as a missing file, come before the general case of the same variant.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
+            // A file, or something that the user named, does not exist.
             Self::Read { source, .. } | Self::Source(SourceError::Read { source, .. })
                 if source.kind() == std::io::ErrorKind::NotFound =>
             {
@@ -270,8 +273,10 @@ impl PkiError {
                 USAGE
             }
 
+            // The device that holds the keys (token) failed, or cannot be used for this.
             Self::Token(_) | Self::InOffice { .. } | Self::PinsDiffer | Self::LabelTaken(_) => TOKEN,
 
+            // The environment failed or is in the way: the disk, the network or a limit.
             Self::Read { .. }
             | Self::Write { .. }
             | Self::Exists { .. }
@@ -301,7 +306,8 @@ impl PkiError {
         }
     }
 
-    /// Advice for the user on errors with the token, a hub or the working directory. `None` for any other error.
+    /// Returns the advice to print below an error in the user's setup: their key device (token), their connection
+    /// to a hub, or the working directory in which this tool keeps their files. Returns `None` for any other error.
     fn setup_hint(&self) -> Option<&'static str> {
         match self {
             // Reaching the token or a hub.
@@ -320,6 +326,8 @@ impl PkiError {
 
             // The working directory and its files.
             Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
+
+            // The consortium id is what exchanged files are verified against, so it must arrive by another way.
             Self::IdFromExchange => {
                 Some("ask an officer to read it to you: `cresset-pki ceremony id` shows the digits")
             }
@@ -328,13 +336,17 @@ impl PkiError {
             Self::UnusableRoster { .. } => {
                 Some("get the file again from an officer; until then, `--roster FILE` names another one")
             }
+
+            // Twins are two different member lists (rosters) with the same version number.
             Self::SignedTwins { .. } => Some("keep all files and tell the other officers: somebody signed twice"),
             Self::WrongKind { .. } => Some("`cresset-pki inspect FILE` shows what a file contains"),
             _ => None,
         }
     }
 
-    /// Advice for the user on errors in signing or verifying a roster. `None` for any other error.
+    /// Returns the advice to print below an error in signing or verifying a roster, or `None` for any other error.
+    /// The roster is the consortium's member list. Each version needs the signatures of a quorum of officers, and
+    /// there must never be two different rosters (twins) of one version.
     fn signing_hint(&self) -> Option<&'static str> {
         match self {
             Self::NotConfirmed => Some("answer `yes` at a terminal; in a script, pass --yes"),
@@ -342,12 +354,16 @@ impl PkiError {
             Self::Approval(ApprovalError::Quorum { .. }) => {
                 Some("in a working directory, `cresset-pki status` shows whose approval is missing")
             }
+
+            // The officer was stopped from signing a twin. A rescue is the emergency procedure for a lost quorum.
             Self::SecondDigest { .. } => {
                 Some("two rosters of one version would split the consortium; make the next version instead")
             }
             Self::SignedBeforeRescue { .. } => {
                 Some("a rescue cannot use another version number; see docs/guides/lose-a-token.md")
             }
+
+            // The roster contradicts one that this user saw earlier, so either could be forged.
             Self::OtherHistory { .. } => Some(
                 "compare both digests with hubs and officers over a second channel; only if this roster is right, move the named file away",
             ),
@@ -368,12 +384,16 @@ impl PkiError {
         }
     }
 
-    /// Advice for the user on options and files that are unsuitable or out of date. `None` for any other error.
+    /// Returns the advice to print below an error about an option or file that is unsuitable or out of date, or
+    /// `None` for any other error. The readers are mostly officers, who maintain the consortium's member list
+    /// (roster).
     fn input_hint(&self) -> Option<&'static str> {
         match self {
             Self::NoBackups { .. } => Some(
                 "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
+
+            // A ceiling is the strictest confidentiality label that may be sent to a partner consortium.
             Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower ceiling with `--ceiling`"),
             Self::LogEndsInFuture { .. } => Some("correct this machine's clock; if it is right, wait until that time"),
             Self::Seated(_) => Some("use `--replace-officer` to change an officer's keys"),
@@ -381,13 +401,17 @@ impl PkiError {
                 Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")
             }
 
+            // The user's roster is out of date. A packet is the file in which officers pass rosters around.
             Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
             Self::RosterExpired(_) => Some(
                 "get the newest packet from an officer; if there is none, their `cresset-pki continue` renews the roster",
             ),
+
+            // The path or the keys are already in use.
             Self::Exists { .. } => Some("choose a new path; nothing is overwritten"),
             Self::InOffice { .. } => Some("use a separate token and directory for each consortium"),
 
+            // A hub's request to join or to renew its keys is no longer current.
             Self::Enrolment(EnrolmentError::Expired) | Self::Renewal(RenewalError::Overtaken) => {
                 Some("ask the hub for a new request")
             }

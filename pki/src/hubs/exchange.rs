@@ -63,7 +63,10 @@ fn record_response(result: &mut HubExchange, address: String, packet: Packet, re
     result.packets.push((address, packet));
 }
 
-/// Exchanges messages with one hub until neither side has more to send.
+/// Synchronises an officer's paperwork with a hub, which acts as a mailbox between the consortium's officers. Two
+/// things are exchanged: rosters (signed versions of the member list, in `chain`), and parts, which are pending
+/// items such as requests and signatures. Sends messages until neither side has more. Returns what the hub holds,
+/// and its report of what it refused and whether it is cut off from the other hubs.
 pub(super) fn exchange_with_hub(
     address: &str,
     account: &HubAccount,
@@ -73,7 +76,7 @@ pub(super) fn exchange_with_hub(
 ) -> Result<(Packet, HubReport)> {
     let hub_error = |cause: String| PkiError::Hub { address: address.to_owned(), cause };
 
-    // The first message only says which rosters (signed member lists) we have.
+    // Choose the parts to offer. The first message sends none of them, and only says which rosters we have.
     let mut outgoing = Packet::default();
     let mut request = ProposalMessage::default();
     if let Some(chain) = &chain {
@@ -81,11 +84,16 @@ pub(super) fn exchange_with_hub(
         request.known_rosters.extend(chain.iter().map(|roster| roster.digest()));
     }
 
+    // Accumulated over all responses. `at_hub` tracks what the hub has, or has been sent.
     let mut refusals = BTreeSet::new();
     let mut is_isolated = true;
     let mut at_hub = ProposalMessage::default();
+
+    // The number of rounds is limited, so that a faulty hub cannot keep us here for ever.
     for _ in 0..MESSAGES_MAX {
         let response = client::send_message(address, account, &request)?;
+
+        // The hub is not trusted: its rosters are verified before they join our chain.
         let is_roster_new = extend_chain(&mut chain, consortium, &response.rosters)
             .map_err(|error| hub_error(format!("its roster is refused: {error}")))?;
 
@@ -101,6 +109,7 @@ pub(super) fn exchange_with_hub(
         let offered_parts = outgoing.parts().map(|part| (PartDigest::of(part), part));
         request = ProposalMessage::reply_to(&at_hub, offered_parts, chain.as_ref());
 
+        // We are done when we have learnt no new roster and have nothing left to send.
         if !is_roster_new && request.parts.is_empty() && request.rosters.is_empty() {
             // Each response repeats the open parts, so the last one has them all.
             let parts: Packet = response.parts.into_iter().collect();

@@ -65,13 +65,15 @@ fn verify_applicant_file(bytes: &[u8], roster: &VerifiedRoster) -> Result<Option
     Ok(None)
 }
 
-/// Tries each kind of file that members exchange, and verifies the first that parses. `None` if none does.
+/// Verifies a file of unknown kind against the trusted member list (roster) in `chain`, and returns a phrase for
+/// the user, such as who signed it. Tries each kind of file that members exchange, and takes the first that parses.
+/// Returns `None` if none does, and an error if the file is recognised but does not verify.
 fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
     let roster = chain.current();
     let now = clock::now();
     let version = roster.version();
 
-    // Requests that a hub signs.
+    // Requests that a hub signs: to renew its keys or certificate, or to start a new log.
     if let Ok(request) = RenewalRequest::from_bytes(bytes) {
         let body = request.authenticate(&roster, now, &Verifier)?;
         return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
@@ -81,7 +83,8 @@ fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String
         return Ok(Some(format!("signed with the authentication key that version {version} lists")));
     }
 
-    // Statements that an officer signs.
+    // Statements that an officer signs: suspending a hub, or voting on an applicant. The outer wrapper alone
+    // does not identify a suspension, so its body must parse too.
     if let Ok(suspension) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX)
         && codec::decode::<SuspensionBody>(&suspension.body, STATEMENT_BYTES_MAX).is_ok()
     {
@@ -94,10 +97,12 @@ fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String
         return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
     }
 
-    // A new hub's welcome file, or a proposal for the next roster.
+    // The file that gives a new hub its certificate: say whom it is for.
     if let Ok(welcome) = WelcomeBundle::from_bytes(bytes) {
         return Ok(Some(describe_welcome_recipient(&welcome, &roster)));
     }
+
+    // A proposal for the next roster has no signatures yet, so check only that it is a valid successor.
     if codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).is_ok() {
         check_unsigned(&roster, bytes, now)?;
         return Ok(Some(format!("may follow version {version}, once a quorum has signed it")));

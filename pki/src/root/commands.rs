@@ -45,8 +45,11 @@ pub(crate) struct RootArguments {
     out: PathBuf,
 }
 
-/// Runs one step of replacing the root key: the new root's offer, or the old root's handover to that offer.
+/// Runs one of the two steps that prepare replacing the consortium's root CA. First the holder of the new root key
+/// writes an offer. Then the holder of the old one signs a handover to it. The change takes effect only when the
+/// officers put that handover into the next version of the member list.
 pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<CommandReport> {
+    // Both steps need the verified member lists, the present CA certificates, and the user's own root key.
     let (RootCommand::Offer(arguments) | RootCommand::HandOver { arguments, .. }) = command;
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let old = certificates::load_current(&chain, &arguments.ceremony)?;
@@ -62,12 +65,13 @@ pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<Command
             Ok(report_step("Offer of", &new, &arguments.out, next))
         }
         RootCommand::HandOver { offer, yes, .. } => {
+            // The holder of the old root reads the offer, and checks it against the present certificates.
             let Some(new) = review::parse_offer(&files::read(offer, review::FILE_BYTES_MAX)?) else {
                 return Err(PkiError::bad_value("offer from `cresset-pki root offer`", offer.display()));
             };
             review::check_offer(&chain, &old, &new)?;
 
-            // Anybody can make a valid offer, so the holder must compare its keys over a second channel.
+            // Anybody can make a valid offer, so the holder must compare its keys with the sender, by telephone say.
             eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
             consent::require_confirmation(handover::QUESTION, *yes)?;
             let signed = handover::sign(&holder, &chain, old, new.clone())?;

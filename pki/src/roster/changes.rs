@@ -195,7 +195,9 @@ fn diff_fields<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Ite
 
 // The patterns below name every field, so that a new one cannot be forgotten here.
 
-/// The consortium-wide settings of a roster, as labels and values for comparing two versions.
+/// Lists the consortium-wide settings in a roster, the signed member list, as pairs of label and text. The caller
+/// compares the lists of two versions, to show the people who must sign the new one what it changes. A setting that
+/// is missing here could be changed without their noticing.
 fn consortium_fields(body: &RosterBody) -> Vec<DisplayField> {
     // No `..`, so that a new field cannot be forgotten. Those skipped are compared one by one elsewhere, or only
     // place the version in its chain.
@@ -222,8 +224,10 @@ fn consortium_fields(body: &RosterBody) -> Vec<DisplayField> {
     vec![
         ("name", name.clone()),
         ("nonce", short_hex(nonce)),
+        // How many officers must sign a version, and which cryptographic algorithms are allowed.
         ("quorum", quorum.to_string()),
         ("suites", format_list(suites.iter().map(|suite| suite.name().to_owned()))),
+        // The root CA and the common sharing rules are identified by their hashes.
         ("root certificate", short_hex(root_certificate)),
         ("policy bundle", policy.as_ref().map_or_else(|| NOTHING.to_owned(), ToString::to_string)),
         ("protocol versions", format!("{} to {}", versions.min, versions.max)),
@@ -265,7 +269,9 @@ fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
     ]
 }
 
-/// A hub's roster entry, as labels and values for comparing two versions. Keys appear as fingerprints.
+/// Lists a hub's entry in the consortium's member list as pairs of label and text. The caller compares the lists of
+/// two versions, to show the officers who must sign the new one what it changes. Keys appear as short fingerprints.
+/// The id is left out, because it is what pairs the old entry with the new.
 fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
     // No `..`: officers sign what this shows, so a new field must not compile until it is listed.
     let HubEntry {
@@ -285,6 +291,7 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         vet_again,
     } = hub;
 
+    // Encryption keys are rotated, so a hub may have several, each with its number and start time.
     let encryption = encryption_keys.iter().map(|entry| {
         format!(
             "period {} from {} {}",
@@ -305,6 +312,7 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         ("encryption keys", format_list(encryption)),
         ("recovery key", key_fingerprint(recovery_key.as_bytes())),
         ("endpoints", format_list(endpoints.iter().map(ToString::to_string))),
+        // Whether those keys are kept in hardware or in software.
         ("custody of post-quantum keys", custody_name(*pq).to_owned()),
         ("to be vetted again", vet_again.map_or_else(|| NOTHING.to_owned(), clock::format_time)),
     ]

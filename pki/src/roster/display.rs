@@ -11,10 +11,14 @@ use super::{extensions, partners};
 use crate::clock;
 use crate::request::custody_name;
 
-/// Describes the newest roster for a terminal: a summary, then members and partners, then warnings.
+/// Describes the newest roster, the consortium's signed member list, as lines for a terminal: a summary, then
+/// members and partners, then warnings. `suspended` has the temporary suspensions, which the roster itself does not
+/// record.
 pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Vec<String> {
     let roster = chain.current();
     let body = roster.body();
+
+    // Officers are the people who sign rosters. The quorum is how many of them must.
     let roles: Vec<_> = body.officers.iter().map(|officer| officer.role.as_str()).collect();
     let mut lines = vec![
         format!("Roster version {} of `{}`", body.version, body.name),
@@ -27,6 +31,7 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
         format!("  hubs           {}, sharing groups {}", body.hubs.len(), body.groups.len()),
     ];
 
+    // The members: first the hubs, then the associates, such as auditors, who run none.
     for hub in &body.hubs {
         lines.extend(describe_hub(hub, suspended));
     }
@@ -34,6 +39,8 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
         let rights = role.rights();
         lines.push(format!("    {jurisdiction} {:<9} {name:<28} without a hub; may read: {rights}", role.word()));
     }
+
+    // Optional settings, and agreements with other consortia.
     lines.extend(extensions::describe(&roster));
     lines.extend(partners::describe(&roster, now));
 

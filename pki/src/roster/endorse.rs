@@ -25,9 +25,11 @@ use crate::{clock, consent, files, membership, packet, rollback, root};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
-/// Shows a proposed roster to the root's holder, and signs it with the root key in place of a lost quorum of
-/// officers.
+/// The root key holder's part in an emergency. A new version of the member list (roster) normally needs a quorum of
+/// officers. If too many have lost their keys, the root key and a majority of the hubs can authorise it instead.
+/// This shows the proposal, asks for confirmation, and writes the root's signature to a file.
 pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<CommandReport> {
+    // Apart from its signatures, the proposal must be a valid successor of the roster in force.
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let previous = chain.effective();
     let bytes = packet::read_body(&arguments.body)?;
@@ -35,18 +37,20 @@ pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<
     root::review::check_proposal(&chain, &body, &bytes)?;
     let digest = roster_digest(&bytes);
 
-    // The holder sees every change before confirming.
+    // Refuse rosters older than those that the holder has used before. Then show every change, and ask.
     let holder = Keyholder::open(&arguments.root)?;
     rollback::check_no_rollback(&holder, &chain)?;
     sign::print_proposal(&body, digest, &changes::list_proposed_changes(&chain, &body, &bytes));
     consent::require_confirmation("Sign this version with the root key?", arguments.yes)?;
 
+    // Hubs know only the hash of the root certificate, so it is sent along. A replaced root must not sign.
     let root_certificate = load_root_certificate(&chain, arguments)?;
     if root::handover::find_root_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
         return Err(PkiError::WrongAuthority("current root: this root key has been replaced"));
     }
 
-    // Sign, and verify the result as the hubs will, so that an unusable file is never written.
+    // Sign, unless this key's journal shows that it has signed a different roster of the same version.
+    // Verify the result as the hubs will, so that an unusable file is never written.
     let signature = sign_unless_journal_conflicts(&holder, &previous.consortium(), body.version, digest)?;
     let endorsement = RootEndorsement { root_certificate, signature };
     endorsement.verify(&previous, body.version, &digest, &Verifier)?;

@@ -57,7 +57,9 @@ pub(super) fn encode_requested(
     encode(chain, body, &changes, &arguments.partners)
 }
 
-/// Encodes the next version with its partners and extension fields, after applying the changes to both.
+/// Encodes the next version of the member list (roster) into the bytes that the officers will sign. Besides `body`,
+/// a roster has agreements with partner consortia and optional extension fields. Both are carried over from the
+/// version in force, with the given changes applied.
 fn encode(
     chain: &RosterChain,
     body: &RosterBody,
@@ -66,20 +68,27 @@ fn encode(
 ) -> Result<Vec<u8>> {
     let before = chain.effective();
     let mut fields = before.extensions().clone();
+
+    // How hubs renew their certificates stays as it is, unless it is changed.
     if let Some(renewal) = &changes.renewal {
         fields.renewal = Some(renewal.clone());
     }
 
-    // These two describe a single version, so they are never inherited.
+    // A change of root CA, and the groups whose earlier data is opened to their members, describe a single version.
+    // So they are always overwritten, and never inherited.
     fields.root.clone_from(&changes.root);
     fields.history_groups.clone_from(&changes.history_groups);
+
+    // Record how far back the hubs that join in this version may be given earlier data.
     update_history_grants(&mut fields, &before, body, changes.history_from);
 
+    // If the root CA is replaced, the body must name the new certificate.
     let mut body = body.clone();
     if let Some(handover) = &changes.root {
         body.root_certificate = handover.terms.new.root_digest();
     }
 
+    // Encode the body and partners, append the extensions, and check any change of root as the signers will.
     let bytes = fields.append_to(&partners::encode_changed(chain, &body, partner_changes)?)?;
     root::review::check_proposal(chain, &body, &bytes)?;
     Ok(bytes)

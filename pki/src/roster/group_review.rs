@@ -40,8 +40,10 @@ pub(super) struct GroupDescription {
     pub(super) custody: &'static str,
 }
 
-/// Decrypts every changed group of the proposal. Fails if this officer stays in office but cannot decrypt one: the
-/// proposal's author has locked them out.
+/// Decrypts the sharing groups that a proposed member list, `body`, changes from `prev`, so that an officer can
+/// review them before signing. Who belongs to a group is encrypted, so the proposal's author could otherwise slip
+/// any hub into one. `role` and `pair` are the officer's name and key. Fails if the officer stays in office but
+/// cannot decrypt a group: the author has locked them out.
 pub(super) fn decrypt_changed_groups(
     prev: &VerifiedRoster,
     body: &RosterBody,
@@ -50,6 +52,8 @@ pub(super) fn decrypt_changed_groups(
 ) -> Result<Vec<GroupChangeReview>> {
     let consortium = prev.consortium();
     let recipient = StanzaRecipient::Officer(role.to_owned());
+
+    // An officer whose key is being replaced counts as leaving.
     let stays_in_office =
         body.officers.iter().any(|officer| officer.role == role && officer.encryption == *pair.public());
 
@@ -59,6 +63,8 @@ pub(super) fn decrypt_changed_groups(
         let content = if stays_in_office {
             let document = open_group_document(body, &consortium, entry, &recipient, pair)?
                 .ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
+
+            // Members must store their keys as the group requires. The old version is decrypted for comparison.
             document.check_members(body).map_err(GroupError::from)?;
             let before = describe_previous(prev, entry, &recipient, pair);
             GroupChangeContent::Open { now: GroupDescription::from_document(body, &document), before }
@@ -68,6 +74,7 @@ pub(super) fn decrypt_changed_groups(
         reviews.push(GroupChangeReview { entry: entry.clone(), content });
     }
 
+    // Removed groups are not in the proposal, so the loop did not see them.
     reviews.extend(review_dissolved_groups(prev, body, &recipient, pair));
     Ok(reviews)
 }
@@ -101,17 +108,22 @@ fn describe_previous(
 }
 
 impl GroupChangeReview {
-    /// Describes the change to this sharing group for the officer who is about to sign it.
+    /// Describes a change to a sharing group (a named set of hubs) for the officer who is about to sign the new
+    /// member list. A group's name and members are encrypted, so how much can be shown depends on what this officer
+    /// could decrypt.
     pub(super) fn format_lines(&self) -> Vec<String> {
         let id = &self.entry.id;
         let version = self.entry.version;
 
         match &self.content {
+            // The new version is not encrypted to this officer.
             GroupChangeContent::Closed => {
                 vec![format!(
                     "sharing group {id} version {version}: CLOSED to you, because this version removes you or replaces your key; ask a remaining officer"
                 )]
             }
+
+            // The group is removed. Show who was in it, if its last version was readable.
             GroupChangeContent::Dissolved(None) => vec![format!("sharing group {id}: dissolved; you cannot read it")],
             GroupChangeContent::Dissolved(Some(before)) => {
                 vec![
@@ -119,9 +131,13 @@ impl GroupChangeReview {
                     format!("    members before: {}", before.members.join(", ")),
                 ]
             }
+
+            // Only the ciphertext differs, as happens when groups are encrypted afresh for a new member list.
             GroupChangeContent::Open { now, before } if before.as_ref() == Some(now) => {
                 vec![format!("sharing group `{}` ({id}): re-encrypted, same content", now.name)]
             }
+
+            // The group is new or has really changed. Show its fields, compared with the old ones if there are any.
             GroupChangeContent::Open { now, before } => {
                 let mut lines = vec![format!("sharing group `{}` ({id}) version {version}", now.name)];
                 lines.extend(now.format_fields(before.as_ref()));

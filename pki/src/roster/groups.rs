@@ -21,11 +21,15 @@ use crate::{clock, encryption_key, membership, officer, rollback};
 /// Decrypted group documents.
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
 
-/// Decrypts the sharing groups of the roster in force with an officer's key, and lists them as text and as JSON.
+/// Lists the consortium's sharing groups, the named sets of hubs to which data can be limited, as text and as JSON.
+/// Their names and members are encrypted within the member list (roster), so this needs the key of an officer, one
+/// of the people who sign that list.
 pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
+
+    // Refuse a roster that is older than one which this officer has used before.
     rollback::check_no_rollback(&holder, &chain)?;
     let documents = decrypt_groups(&roster, &holder)?;
 
@@ -33,10 +37,14 @@ pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> 
     let mut groups = Vec::new();
     for document in documents.values() {
         let group = GroupDescription::from_document(roster.body(), document);
+
+        // Also show the id as a UUID, the form in which MISP identifies sharing groups.
         let uuid = ObjectUuid(document.id.0).hyphenated();
         lines.push(format!("  `{}` ({}) version {}", group.name, document.id, document.version));
         lines.push(format!("      UUID: {uuid}"));
         lines.push(format!("      members: {}", group.members.join(", ")));
+
+        // How far back members may be given the group's data, and how they must store their keys.
         lines.push(format!("      history from: {}", group.history_from));
         lines.push(format!("      post-quantum keys: {}", group.custody));
 
@@ -49,8 +57,10 @@ pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> 
     Ok(CommandReport::new(lines, json!({ "version": roster.version().0, "groups": groups })))
 }
 
-/// Applies `changes` to the sharing groups, and encrypts every group again for the hubs and officers of `body`.
-/// Returns the groups whose history is granted: those that gain a member or are given a date.
+/// Fills in the sharing groups (named sets of hubs) of `body`, the next version of the member list. Groups are
+/// stored encrypted, so this decrypts them with the key of `officer`, applies `changes`, and encrypts them all for
+/// the hubs and officers of `body`. Returns the groups whose earlier data (history) is opened to their members:
+/// those that gain a member or are given a start date.
 pub(super) fn rebuild_groups(
     chain: &RosterChain,
     body: &mut RosterBody,
@@ -58,6 +68,8 @@ pub(super) fn rebuild_groups(
     officer: Option<&Keyholder>,
 ) -> Result<BTreeSet<GroupId>> {
     let previous = chain.effective();
+
+    // No key is needed if there are no groups, or if the user chose to drop them all without reading them.
     let old_documents = if changes.dissolve_unread || previous.body().groups.is_empty() {
         GroupDocuments::new()
     } else {
@@ -68,6 +80,8 @@ pub(super) fn rebuild_groups(
     let mut documents = old_documents.clone();
     change_names_and_members(chain, body, changes, &mut documents)?;
     let granted = grant_history(changes, &old_documents, &mut documents)?;
+
+    // Whether members must keep their post-quantum keys in hardware.
     change_custody_requirements(changes, &mut documents)?;
     for document in documents.values_mut() {
         bump_version_if_changed(chain, old_documents.get(&document.id), document)?;
@@ -113,13 +127,16 @@ fn change_custody_requirements(changes: &GroupChanges, documents: &mut GroupDocu
     Ok(())
 }
 
-/// Dissolves, renames and creates groups, and sets their members.
+/// Applies an officer's command-line options to `documents`, the decrypted sharing groups (named sets of hubs):
+/// dissolves, renames and creates groups, and sets their members. `body` is the member list being drafted, and
+/// `chain` holds its earlier versions.
 fn change_names_and_members(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &GroupChanges,
     documents: &mut GroupDocuments,
 ) -> Result<()> {
+    // Dissolve and rename first, so that the same command can reuse a name that becomes free.
     for name in &changes.dissolve {
         let id = find_group(documents, name)?.id;
         documents.remove(&id);
@@ -135,11 +152,13 @@ fn change_names_and_members(
         document.members.retain(|id| member_hubs.contains(id));
     }
 
-    // Each new group takes the id requested for it. One that is left over names no new group.
+    // A new group can be given a UUID, to match a group in MISP. Creating the group takes its UUID out of this map.
     let mut requested_ids = parse_requested_ids(chain, &changes.group_uuid)?;
     for text in &changes.group {
         create_group_or_replace_members(body, documents, text, &mut requested_ids)?;
     }
+
+    // A UUID that is left over was meant for a group that was not created. An existing group's id cannot change.
     if let Some(name) = requested_ids.into_keys().next() {
         return Err(PkiError::GroupNotNew(name.to_owned()));
     }

@@ -57,14 +57,20 @@ pub(super) fn show_history(arguments: &ShowArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, Value::Array(versions)))
 }
 
-/// Describes who signed one version of the member list, and what it changed, as lines of text and as JSON.
+/// Describes one version of the consortium's member list (roster) for its change history: who signed it, whether
+/// anything about that was irregular, and what it changed. Returns the same facts as lines of text and as JSON.
 fn describe_version(chain: &RosterChain, roster: &VerifiedRoster) -> (Vec<String>, Value) {
+    // The founding version has no predecessor to compare with.
     let previous = chain.before(roster);
     let changes = match previous {
         Some(previous) => list_changes(previous, roster.body(), &roster.signed().body),
         None => Vec::new(),
     };
+
+    // Officers must never sign two rosters with the same version number (twins).
     let has_conflict = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
+
+    // Set only if the version was made in an emergency, by the root key and the hubs in place of the officers.
     let agreed_by = list_consenting_hubs(chain, roster);
 
     // A heading, then warnings about how the version came about, then its changes.

@@ -8,19 +8,24 @@ use super::hubs::find_member_id;
 use crate::error::{PkiError, Result};
 use crate::request::split_pair;
 
-/// Applies `--roles`, `--vetted`, `--endpoints` and `--jurisdiction`. Signing the roster is their only approval.
+/// Applies the options `--roles`, `--vetted`, `--endpoints` and `--jurisdiction` to `body`, the draft of the next
+/// member list. Each has the form `HUB=VALUE`, may be repeated, and replaces that hub's old value. The hub need not
+/// request these changes: the officers' signatures on the list are their only approval.
 pub(super) fn apply_changes(body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+    // `parse_hub_option` finds the hub's entry and splits off the value. Its last argument is for error messages.
     for text in &arguments.roles {
         let (hub, names) = parse_hub_option(body, text, "role list (HUB=ROLE,ROLE)")?;
         hub.roles = names.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
     }
 
+    // The date is when the hub's next vetting is due.
     for text in &arguments.vetted {
         let expected = "vetting (HUB=YYYY-MM-DD)";
         let (hub, date) = parse_hub_option(body, text, expected)?;
         hub.vet_again = Some(crate::clock::parse_date(date).map_err(|_| PkiError::bad_value(expected, text))?);
     }
 
+    // The addresses at which other hubs reach it. An empty list removes them all.
     for text in &arguments.endpoints {
         let expected = "list of endpoints (HUB=HOST:PORT[@NETWORK],...)";
         let (hub, list) = parse_hub_option(body, text, expected)?;
@@ -28,6 +33,7 @@ pub(super) fn apply_changes(body: &mut RosterBody, arguments: &NextArguments) ->
         hub.endpoints = endpoints.collect::<Result<_, _>>().map_err(|_| PkiError::bad_value(expected, text))?;
     }
 
+    // The country whose law applies to the hub.
     for text in &arguments.jurisdiction {
         let expected = "jurisdiction (HUB=COUNTRY)";
         let (hub, country) = parse_hub_option(body, text, expected)?;

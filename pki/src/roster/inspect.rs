@@ -39,15 +39,18 @@ pub(crate) fn inspect_endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("endorsement", vec![line.to_owned()])))
 }
 
-/// Describes a statement from a hub's log: its consent to a roster version, or its departure. `None` for any other
-/// file.
+/// Describes, for `cresset-pki inspect`, a file that holds one entry (leaf) of a hub's log with the proof that it
+/// is in that log. Hubs use such files to make two kinds of formal statement to the consortium's officers. Returns
+/// the kind and the lines to print, or `None` for any other file. The proof is not verified here.
 pub(crate) fn inspect_proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
+    // Unwrap the file, its proof and the logged record. A failure only means that this is another kind of file.
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
     let Ok(proof) = ProofFile::parse(&parsed.proof) else { return Ok(None) };
     let Ok(share) = PublicShare::decode(&proof.leaf, &parsed.log, &parsed.opening.share) else { return Ok(None) };
 
     let log_line = format!("  log         {}", parsed.log);
     match share {
+        // The officers have lost their quorum, and the hub agrees to a new member list (roster) without it.
         PublicShare::Roster(RosterShare { version, successor: Some(digest), .. }) => {
             let lines = vec![
                 "A hub's agreement to a version without a quorum (signatures not checked: that needs the roster)"
@@ -58,6 +61,8 @@ pub(crate) fn inspect_proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
             ];
             Ok(Some(("consent", lines)))
         }
+
+        // The hub has closed its log to leave, and says whether it destroyed the data that it had received.
         PublicShare::Close(CloseShare { destruction: Some(destruction), .. }) => {
             let lines = vec![
                 "A hub's notice of departure (signatures not checked: that needs the roster)".into(),

@@ -48,15 +48,19 @@ pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer
     groups::rebuild_groups(chain, body, &GroupChanges::default(), Some(officer)).map(drop)
 }
 
-/// Drafts the next roster version as the options ask, checks it, and writes it for the officers to sign.
+/// Runs `cresset-pki roster next`: drafts the next version of the consortium's member list (roster), and writes it
+/// to a file for the officers to sign. Returns a report of what it changes. Nothing takes effect until enough of
+/// them have signed.
 pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandReport> {
+    // Start from a copy of the version in force with new dates, and apply the command-line options to it.
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let previous = chain.effective();
     let mut body = draft_next_version(&chain, arguments.days);
     let now = body.issued;
     let notes = apply_options(&chain, &mut body, arguments)?;
 
-    // Groups come last, because they are encrypted to the final hubs and officers. Only an officer can read the old ones.
+    // Sharing groups come last, because they are encrypted to the final hubs and officers. Reading the old groups
+    // takes an officer's key, so open the key store only if there are groups to keep.
     let needs_officer = !previous.body().groups.is_empty() && !arguments.groups.dissolve_unread;
     let officer = match &arguments.officer {
         Some(config) if needs_officer => Some(Keyholder::open(config)?),
@@ -64,6 +68,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
     };
     let history_groups = groups::rebuild_groups(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
+    // Encode the draft, and list its changes as the signers will see them.
     let bytes = extensions::encode_requested(&chain, &body, arguments, history_groups)?;
     let mut changes = changes::list_proposed_changes(&chain, &body, &bytes);
     changes.extend(notes);
@@ -73,16 +78,19 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
         return Err(PkiError::NoChange);
     }
 
+    // Check that the draft is a valid successor before anybody is asked to sign it.
     chain.check_unsigned(&bytes, now)?;
     files::write(&arguments.out, &bytes)?;
     Ok(report_proposal(&chain, &body, &bytes, &changes, &arguments.out))
 }
 
-/// Applies the options about members, settings and officers. Returns notes on what the roster itself does not record.
+/// Applies an officer's command-line options to `body`, the draft of the next member list (roster). Returns notes
+/// for the officer on facts that the roster itself does not record, such as why a hub needs a new log.
 fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let previous = chain.effective();
 
-    // What applicants and hubs have requested.
+    // First the requests of others: to join, to start a new log, to leave, or to change keys.
+    // They are verified against the existing rosters, since the draft has no authority yet.
     admit_applicants(&previous, body, arguments)?;
     let mut notes = add_log_generations(&previous, body, arguments)?;
     notes.extend(record_departures(&previous, body, arguments)?);
@@ -95,7 +103,7 @@ fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArg
     remove_associates(body, &arguments.remove_associate)?;
     hub_settings::apply_changes(body, arguments)?;
 
-    // Settings of the whole consortium.
+    // Settings of the whole consortium: exceptions, common sharing rules, protocol version, and the officers.
     body.exceptions.extend(arguments.exception.iter().cloned());
     if let Some(text) = &arguments.policy {
         body.policy = policy::resolve_policy_option(text)?;
@@ -108,7 +116,8 @@ fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArg
     Ok(notes)
 }
 
-/// Describes the proposal that was written to `out`. `bytes` is the encoding of `body`.
+/// Builds the output, as text and as JSON, after a proposed member list (roster) was written to `out`: its digest,
+/// its `changes`, and how many officers must now sign it. `bytes` is the encoding of `body`.
 fn report_proposal(
     chain: &RosterChain,
     body: &RosterBody,
@@ -119,6 +128,9 @@ fn report_proposal(
     let digest = roster_digest(bytes);
     let mut lines = vec![format!("Version {} of `{}`, not signed yet", body.version, body.name)];
     lines.push(format!("  digest {digest}"));
+
+    // If two different rosters of one version were signed, the proposal builds on the version before both. Spell
+    // out the consequences, which the author might not expect.
     if chain.is_disputed() {
         lines.push("  resolves the conflicting rosters: their changes are undone".to_owned());
         lines.push(

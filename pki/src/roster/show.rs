@@ -54,11 +54,14 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, to_json(&chain, &SuspendedHubs::default(), clock::now())))
 }
 
-/// The newest roster as JSON, for `roster show` and `status`.
+/// Returns the newest roster, the consortium's signed member list, as JSON for `roster show` and `status`. Times
+/// are Unix seconds, and validity and warnings are as of `now`. `suspended` has the temporary suspensions of hubs,
+/// which the roster itself does not record.
 pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Value {
     let roster: &VerifiedRoster = &chain.current();
     let body = roster.body();
 
+    // Officers sign the roster. Associates are members without a hub, such as auditors.
     let officers: Vec<_> = body.officers.iter().map(|officer| &officer.role).collect();
     let hubs: Vec<_> = roster.hubs().iter().map(|hub| hub_to_json(hub, roster, suspended)).collect();
     let associates: Vec<_> = body.associates.iter().map(associate_to_json).collect();
@@ -76,8 +79,12 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixS
         "wire_version": body.versions.min,
         "officers": officers,
         "hubs": hubs,
+
+        // Sharing groups are encrypted, so only their number is shown.
         "groups": body.groups.len(),
         "associates": associates,
+
+        // How hubs renew their certificates, and the agreements with other consortia.
         "renewal": roster.extensions().renewal.as_ref().map(ToString::to_string),
         "partners": partners::to_json(roster),
         "warnings": warnings,

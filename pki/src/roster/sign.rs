@@ -24,8 +24,9 @@ pub(crate) struct ReviewedProposal {
     groups: Vec<GroupChangeReview>,
 }
 
-/// Checks a proposed roster (the member list) and the officer's right to sign it, and shows on stderr everything
-/// that it changes.
+/// Prepares an officer to sign a new version of the consortium's member list (roster). Checks the proposal in
+/// `bytes` and the right of `holder` to sign it, and prints everything that it changes to stderr. The changes are
+/// computed here, so the proposal's author need not be trusted. Signs nothing, and returns what was shown.
 pub(crate) fn review_proposal(
     chain: &RosterChain,
     holder: &Keyholder,
@@ -34,21 +35,27 @@ pub(crate) fn review_proposal(
 ) -> Result<ReviewedProposal> {
     // While a roster conflict is unresolved, the officers of the preceding version decide.
     let prev = chain.effective();
+
+    // Our rosters must not be older than those used before, and the proposal must be a valid successor, including
+    // any change of root CA.
     rollback::check_no_rollback(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
     crate::root::review::check_proposal(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
 
-    // A rescue replaces a lost quorum, so the proposed officers sign it themselves.
+    // Normally the present officers sign. In a rescue, too few of them still can, so the proposed ones do.
     let signers = if is_rescue { &body.officers } else { &prev.body().officers };
     officer::check_is_among_officers(holder, signers)?;
 
+    // Sharing groups are encrypted, so their changes are decrypted and listed separately.
     let changes = changes::list_proposed_changes(chain, &body, bytes);
     let groups = review_groups(holder, &prev, &body)?;
     print_proposal(&body, digest, &changes);
     for line in groups.iter().flat_map(GroupChangeReview::format_lines) {
         eprintln!("  {line}");
     }
+
+    // Warn if the time at which a hub was to switch to new keys has already passed.
     warn_of_passed_changeover(prev.body(), &body);
 
     Ok(ReviewedProposal { body, digest, changes, groups })
@@ -64,7 +71,9 @@ fn warn_of_passed_changeover(previous: &RosterBody, proposed: &RosterBody) {
     }
 }
 
-/// Shows an officer what a proposal changes, and after confirmation signs it and writes the signature to a file.
+/// Runs `cresset-pki roster sign`: shows an officer what a proposed member list (roster) changes, and after their
+/// confirmation writes their signature to a file. Each officer does this on their own machine; the roster becomes
+/// valid when enough of these signatures are assembled.
 pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
@@ -73,16 +82,19 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
         review_proposal(&chain, &holder, &bytes, arguments.rescue)?;
     consent::require_confirmation("Sign this version?", arguments.yes)?;
 
+    // Signing is recorded in a journal, which refuses a second, different roster of the same version.
     let signature =
         match officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest) {
             Ok(signature) => signature,
-            // The usual advice, to make the next version instead, does not work for a rescue.
+            // The usual advice is to make the next version instead. That does not work in a rescue (the emergency
+            // replacement of the officers), so report an error with other advice.
             Err(PkiError::SecondDigest { version, signed }) if arguments.rescue => {
                 return Err(PkiError::SignedBeforeRescue { version, signed });
             }
             Err(error) => return Err(error),
         };
 
+    // By default, write next to the proposal, with the officer's role in the name so that the files do not collide.
     let out = match &arguments.out {
         Some(path) => path.clone(),
         None => arguments.body.with_extension(format!("{}.signature", signature.role)),

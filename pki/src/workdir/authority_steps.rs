@@ -32,21 +32,25 @@ pub(super) fn check_holder_key_certified(holder: &Keyholder, state: &ConsortiumS
     Ok(Some(format!("`{}` is founded, and its root has certified your key.", roster.body().name)))
 }
 
-/// Issues every certificate that is due, and asks the root for the issuing CA's own when that is due.
+/// Does the pending work of the issuing CA, whose key `holder` has: issues a TLS certificate to every active hub
+/// that needs a first or a new one. The certificates are added to `state`, and messages for the user to `outcome`.
 pub(super) fn issue_due_certificates(
     workdir: &Workdir,
     holder: Keyholder,
     state: &mut ConsortiumState,
     outcome: &mut StepOutcome,
 ) -> Result<()> {
+    // The CA's own certificate expires too. If it is due, leave a request for the holder of the root CA.
     request_own_certificate_if_due(workdir, &holder, state, outcome)?;
 
-    // Find the hubs that wait for a certificate. An expired CA cannot give them one.
+    // Find the hubs in the member list that wait for a certificate, each with the key to certify.
     let roster = state.roster();
     let due: Vec<_> = roster.active_hubs().filter_map(|hub| Some((hub, state.find_key_to_certify(hub)?))).collect();
     if due.is_empty() {
         return Ok(());
     }
+
+    // An expired CA cannot issue. This is only a warning, so that the request above still gets saved.
     if state.certificates.issuing.as_ref().is_some_and(|own| not_after(own) < clock::now()) {
         outcome.warnings.push("no certificate was issued: the root must renew the issuing CA first".to_owned());
         return Ok(());
@@ -77,7 +81,8 @@ fn request_own_certificate_if_due(
     Ok(())
 }
 
-/// Certifies one hub's TLS key, and writes the file with which the hub installs the certificate.
+/// Issues a certificate for one hub's TLS `key`, and writes the welcome file from which the hub installs it. Tells
+/// the user through `outcome` what was done. A revoked key gets a warning there instead of a certificate.
 fn issue_hub_certificate(
     authority: &IssuingAuthority,
     state: &mut ConsortiumState,
@@ -98,11 +103,15 @@ fn issue_hub_certificate(
 
     let roster = state.roster();
     let certificates = authority.issue_hub_certificate_chain(&state.chain, &hub.id, key)?;
+
+    // The chain begins with the hub's own certificate. Remember it, so that the hub no longer counts as waiting.
     let [leaf, ..] = &certificates;
     state.certificates.keep_newest_hub_certificate(parse(leaf)?, &roster);
     write_welcome_file(state, hub, certificates)?;
 
     outcome.done.push(format!("Issued a certificate for {domain}."));
+
+    // Tell the user to send the result to this hub, and which command its operator must run.
     outcome.add_reader(domain, "cresset enrol finish PACKET");
     Ok(())
 }

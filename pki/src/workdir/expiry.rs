@@ -22,13 +22,14 @@ pub(super) fn format_deadline(deadline: &Deadline, now: UnixSeconds) -> String {
     format!("  {}  {when:<12}  {}", clock::format_date(UnixSeconds(deadline.at)), deadline.describe_subject())
 }
 
-/// Returns when the roster, the members' keys and vetting, the certificates and the revocation list expire,
-/// earliest first.
+/// Lists every date by which something in the consortium must be renewed, earliest first, so that the people who
+/// run it can be warned in time. This covers the member list (roster), the members' keys and periodic vetting, the
+/// certificates and the revocation list, as far as this user's files show them.
 pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
     let roster = state.roster();
     let mut deadlines = vec![Deadline::from_roster(roster.body())];
 
-    // Only the issuing CA's register is sure to have the newest certificate.
+    // Only the CA that issues hubs' certificates is sure to know the newest. Others may have missed a renewal.
     let caveat = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
     for hub in roster.active_hubs() {
         deadlines.extend(Deadline::list_for_hub(hub));
@@ -36,10 +37,13 @@ pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> V
             deadlines.push(Deadline::new(DeadlineKind::Certificate, &format!("{}{caveat}", hub.domain), expires));
         }
     }
+
+    // Associates are members without a hub, so only their vetting falls due.
     for associate in &roster.body().associates {
         deadlines.push(Deadline::new(DeadlineKind::Vetting, &associate.name, associate.vet_again));
     }
 
+    // There is only one root CA and one issuing CA, so their deadlines need no name.
     if let Some(root) = &state.certificates.root {
         deadlines.push(Deadline::new(DeadlineKind::Root, "", not_after(root)));
     }

@@ -102,7 +102,9 @@ impl Source {
     }
 }
 
-/// Decides from its content which part of a packet a single file stands for.
+/// Works out what kind of document a file holds. The people who run a consortium usually exchange packets, which
+/// hold many documents (parts), each labelled with its kind. A loose file has no such label, so it is recognised by
+/// its content, and can then be treated like a part. Fails if it is of no usable kind.
 fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
     let is_toml = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
 
@@ -115,6 +117,8 @@ fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         Some(FileKind::RosterProposal) => PartKind::PROPOSAL,
         Some(FileKind::RosterSignature) => PartKind::SIGNATURE,
         Some(FileKind::Welcome) => PartKind::WELCOME,
+
+        // The plan for founding a consortium is hand-written text, and the only kind recognised by its extension.
         Some(FileKind::Text) if is_toml => PartKind::PLAN,
         _ if is_toml => return Err(PkiError::Needs("a plan that is saved as UTF-8 and not empty")),
 
@@ -125,6 +129,8 @@ fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         _ if FoundingParts::is_step(bytes) => PartKind::FOUNDING_STEP,
         _ if PolicyBundle::from_bytes(bytes).is_ok() => PartKind::POLICY,
         _ if requested_key(bytes).is_ok() => PartKind::ISSUING_REQUEST,
+
+        // Say what the file is, if we know, so that the user sees the mix-up.
         other => {
             return Err(PacketError::WrongKind(other.map_or("another kind of file", FileKind::name_with_article)).into());
         }

@@ -59,26 +59,31 @@ pub(crate) struct InitArguments {
     desk: Option<CertificateRenewal>,
 }
 
-/// Makes the current directory a key holder's working directory, and runs the first steps of that role.
+/// Runs `cresset-pki init`, which sets up the current directory for one key holder of a consortium: an officer, who
+/// signs member lists, or the holder of the root or issuing CA. Prepares their key store, and takes the first step
+/// of that role, either in founding a consortium or in joining an existing one.
 pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandReport> {
     check_role(&arguments.role)?;
     let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone() };
     let config = build_holder_config(arguments, &workdir)?;
     create_exchange_folder(&workdir.exchange)?;
 
-    // A wrong plan or packet is reported before the token is touched.
+    // Check the given files, and settle how hubs will renew certificates, before the key device is touched.
     let mut input = verify_input(arguments, &workdir)?;
     choose_renewal(arguments, &mut input.founding)?;
 
+    // Set up the keys, and do this role's part of the founding if one is under way.
     let mut outcome = StepOutcome::default();
     let holder = set_up_holder(arguments, &workdir, config.as_deref(), &mut outcome.done)?;
     let state = steps::store_input_and_run_founding(&workdir, &holder, input, &mut outcome)?;
 
-    // A packet with a roster means that the consortium exists, so a newcomer can only offer keys to it.
+    // If the files show that the consortium exists already, a newcomer can only offer keys to it:
+    // as its next root CA, or as an officer.
     if let Some(mut state) = state
         && !arguments.files.is_empty()
     {
         match workdir.role.as_str() {
+            // An issuing CA makes no offer. It only needs a certificate from the root.
             ISSUING => {}
             ROOT => root_steps::offer_new_root(&holder, &mut state, &mut outcome)?,
             _ => offer_keys(&holder, &mut state, &mut outcome.done)?,
@@ -86,6 +91,7 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
         state.save(&workdir)?;
     }
 
+    // Tell the user who must act next, and which file to send them.
     steps::add_remaining_tasks(&workdir, &mut outcome)?;
     Ok(outcome.into_report(&workdir.packet_path()))
 }

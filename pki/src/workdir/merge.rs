@@ -30,8 +30,9 @@ impl MergedInput {
         Self::verify_and_merge_inbox(workdir, Inbox::read(workdir, &[])?, None)
     }
 
-    /// Checks the inbox against the consortium id that the holder has confirmed, or gives with `--consortium` as
-    /// `id_argument`.
+    /// Turns the untrusted files that a user has received (the inbox) into verified knowledge about the consortium,
+    /// without storing anything. The trust anchor is the consortium id, which the user confirmed earlier or gives
+    /// now as `id_argument`.
     ///
     /// A bad file is an error if the user named it, and otherwise only a warning.
     pub(super) fn verify_and_merge_inbox(
@@ -41,12 +42,15 @@ impl MergedInput {
     ) -> Result<Self> {
         let consortium = resolve_trusted_id(workdir, id_argument)?;
         let mut warnings = std::mem::take(&mut inbox.warnings);
+
+        // First verify the versions of the member list (roster), since the other documents are checked against
+        // them.
         let chain = match &consortium {
             Some(id) => merge_roster_chains(workdir, id, &mut inbox, &mut warnings)?,
             None => None,
         };
 
-        // The founding steps matter only until the first roster has a successor.
+        // The messages of the founding ceremony matter only until the first roster, version 0, has a successor.
         let is_founding = chain.as_ref().is_none_or(|chain| chain.current().version().0 == 0);
         let founding = if is_founding {
             merge_founding_parts(workdir, &inbox, consortium.as_ref(), &mut warnings)?
@@ -54,8 +58,10 @@ impl MergedInput {
             FoundingParts::default()
         };
 
+        // Fail if a named file cannot be verified yet, and warn if it brings nothing new.
         warnings.extend(check_named_files(workdir, &inbox, consortium.as_ref(), chain.as_ref())?);
 
+        // Without a roster there is no more to verify. With one, collect the pending requests and the certificates.
         let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
         let state = ConsortiumState::build_from_inbox(workdir, &inbox, chain)?;
         warnings.extend_from_slice(&state.pending.warnings);
@@ -120,14 +126,16 @@ fn resolve_trusted_id(workdir: &Workdir, argument: Option<&str>) -> Result<Optio
     }
 }
 
-/// Merges the stored history of the member list (the roster chain) with those in the inbox's files, and returns the
-/// longest. Drops the files that contradict it, and marks those that are behind it.
+/// Merges the stored history of the member list (the roster chain) with the copies in the files that the user has
+/// received, all verified against the consortium `id`. Returns the longest history, or `None` if there is none yet.
+/// Also edits `inbox`: drops the files that contradict that history, and marks those that are behind it.
 fn merge_roster_chains(
     workdir: &Workdir,
     id: &ConsortiumId,
     inbox: &mut Inbox,
     warnings: &mut Vec<String>,
 ) -> Result<Option<RosterChain>> {
+    // An id that is not saved yet has only just been typed in, and could be wrong.
     let is_confirmed = super::load_consortium_id()?.is_some();
     let mut chain = workdir.load_stored_chain(id)?;
 
@@ -137,9 +145,13 @@ fn merge_roster_chains(
     for source in std::mem::take(&mut inbox.sources) {
         match merge_source(&mut chain, &source, id) {
             Ok(length) => accepted.push((source, length)),
+
+            // Either the new id or this file in the shared folder is wrong. Decide after the loop.
             Err(error @ PkiError::OtherConsortium { .. }) if !is_confirmed && source.origin == Origin::Folder => {
                 other_consortium = Some(error);
             }
+
+            // A bad file is an error if the user named it, and otherwise only a warning.
             Err(error) => warnings.push(source.fail_or_warn(error)?),
         }
     }

@@ -77,7 +77,10 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Shows the request to join at `index`, and signs an approval if it passes all checks and the officer confirms.
+    /// Walks the officer named `role` through one pending request to join the consortium, the one at `index`.
+    /// Prints the results of the automatic checks, and if they pass and the officer agrees, signs and saves an
+    /// approval. `evidence` holds the applicant's supporting documents. Declining signs nothing, and leaves the
+    /// request open.
     fn approve_request(
         &mut self,
         index: usize,
@@ -87,7 +90,7 @@ impl OfficerSteps<'_> {
     ) -> Result<()> {
         let Some(pending) = self.state.pending.requests.get_mut(index) else { return Ok(()) };
 
-        // Skip a request that is settled, or that this officer has already approved.
+        // Skip a request that is settled, by one rejection or by enough approvals, or that this officer has approved.
         let is_decided = pending.rejection().is_some() || pending.is_approved(roster);
         if is_decided || pending.approver_roles().contains(role) {
             return Ok(());
@@ -107,6 +110,8 @@ impl OfficerSteps<'_> {
                 &pending.applicant,
                 OfficerDecision::approval(),
             )?;
+
+            // Save at once, so that the approval survives if a later step fails.
             pending.decisions.push(approval);
             self.done.push(format!("Approved {name}."));
             self.state.save(self.workdir)?;
@@ -114,13 +119,15 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Shows all open proposals, and then asks which to sign. If there is none, drafts one from what waits.
+    /// Lets an officer sign the next version of the consortium's member list (roster). Shows the open proposals,
+    /// and asks which to sign. If there is none, first drafts one from the pending requests; hubs that it admits
+    /// may be given the last `history_days` days of shared data.
     fn draft_or_sign_proposal(&mut self, history_days: u16) -> Result<()> {
         let role = self.holder.role()?;
         let roster = self.state.roster();
         let proposals = &self.state.pending.proposals;
 
-        // An officer signs only one proposal per version, and none is needed once one has its quorum.
+        // An officer may sign only one proposal per version, and need not once one has enough signatures (a quorum).
         if proposals.iter().any(|open| open.signatures.contains_key(role) || open.has_quorum(&roster)) {
             return Ok(());
         }
@@ -128,14 +135,17 @@ impl OfficerSteps<'_> {
         let is_author = proposals.is_empty();
         if is_author {
             let Some(draft) = proposal::draft_proposal(self.state, self.holder, history_days, self.done)? else {
+                // Nothing calls for a new version.
                 return Ok(());
             };
             self.state.pending.proposals.push(draft);
         }
 
-        // An ignored file may be a rejection, so show the warnings before signing.
+        // A file that was ignored as unusable may have been a colleague's rejection, so warn before signing.
         self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let reviewed = self.show_proposals()?;
+
+        // Two officers who draft at the same time would split the signatures between rival proposals.
         if is_author {
             eprintln!(
                 "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
@@ -166,8 +176,9 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Shows the proposals, and returns those that the officer could read in full. Hubs cannot check encrypted groups, and keep a
-    /// signed proposal until its version is taken, so an unreadable one must not block the others.
+    /// Prints each open proposal for the next member list, and returns the digests of those that the officer could
+    /// read in full and may therefore sign. A proposal contains encrypted sharing groups (sets of hubs), which may
+    /// turn out to be invalid or unreadable. Such a proposal is reported and skipped.
     fn show_proposals(&mut self) -> Result<BTreeSet<RosterDigest>> {
         // After this check, `NotAnOfficer` can only mean that a group is not encrypted to this officer.
         officer::check_is_among_officers(self.holder, &self.state.roster().body().officers)?;
@@ -178,6 +189,9 @@ impl OfficerSteps<'_> {
                 Ok(()) => {
                     reviewed.insert(proposal.digest);
                 }
+
+                // Do not fail here. The hubs that pass proposals on cannot check encrypted groups, and keep a
+                // signed proposal until its version is taken, so a bad one would block all others.
                 Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
                     let signers = format_quorum_progress("signed", &proposal.signer_roles(), &self.state.roster());
                     let line = format!(
@@ -185,6 +199,8 @@ impl OfficerSteps<'_> {
                          Tell the other officers; `cresset-pki roster next` proposes another.",
                         proposal.digest
                     );
+
+                    // Say it now, before the officer is asked to sign, and again in the final summary.
                     eprintln!("{line}");
                     self.done.push(line);
                 }

@@ -56,10 +56,11 @@ pub(super) struct PendingParts {
 }
 
 impl PendingParts {
-    /// Verifies the requests, decisions, proposals and signatures in the inbox, and keeps those that are still
-    /// open.
+    /// Finds the unfinished business in the files that a user has received: requests to join or to change keys,
+    /// officers' votes, and proposed member lists with their signatures. Each such document (part) is verified
+    /// against the member lists in `chain`, and kept only if it is still open.
     pub(super) fn collect_verified_open_parts(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
-        // Each kind comes after those that it refers to.
+        // Each kind comes after those that it refers to: a vote after its request, a signature after its proposal.
         let readers: [(PartKind, PartReader); 7] = [
             (PartKind::JOIN_REQUEST, Self::add_request),
             (PartKind::RENEWAL, Self::add_renewal),
@@ -80,9 +81,11 @@ impl PendingParts {
             }
         }
 
+        // A welcome carries a hub's certificate. It is encrypted to that hub, so note only who has been sent one.
         let welcomes = inbox.parts(PartKind::WELCOME).filter_map(|(_, bytes)| WelcomeBundle::from_bytes(bytes).ok());
         pending.welcomed = welcomes.map(|welcome| welcome.hub).collect();
 
+        // Callers rely on the proposal with the most signatures being first.
         pending.proposals.sort_by_key(|proposal| Reverse(proposal.signatures.len()));
         pending.drop_superseded_renewals();
         Ok(pending)

@@ -20,8 +20,9 @@ use crate::{consent, root, roster};
 /// Time until new log keys take over; the default of `roster next --changeover`.
 const CHANGEOVER_SECONDS: u64 = 7 * SECONDS_PER_DAY;
 
-/// Drafts the next roster (the signed member list) from the requests that wait. Returns the unsigned proposal, or
-/// `None` if nothing calls for one. Asks the officer to confirm each request for new keys.
+/// Drafts the next roster (the signed member list) from the requests that wait, and asks the officer to confirm
+/// each request for new keys. Returns the unsigned proposal, or `None` if nothing calls for one. Hubs that it
+/// admits may be given the last `history_days` days of shared data. Messages for the officer are added to `done`.
 pub(super) fn draft_proposal(
     state: &ConsortiumState,
     holder: &Keyholder,
@@ -29,15 +30,19 @@ pub(super) fn draft_proposal(
     done: &mut Vec<String>,
 ) -> Result<Option<PendingRosterProposal>> {
     let chain = &state.chain;
+
+    // A conflict between two rosters is not resolved automatically.
     let Ok(current) = chain.settled() else { return Ok(None) };
     let body = roster::draft_next_version(chain, roster::LIFE_DAYS);
     let mut builder = ProposalBuilder { state, holder, done, body, is_changed: false };
 
+    // Apply the waiting changes to a copy of the current roster. Each that is valid sets `is_changed`.
     builder.admit_approved(&current)?;
     builder.renew_hub_keys()?;
     builder.appoint_officers(&current)?;
 
-    // A new root and a later expiry each need a version, but no change to its members.
+    // Replacing the root CA and extending the expiry date each need a new version, but no change to its members.
+    // Submitting the draft as it is marks it as changed.
     let root = confirm_handover(state);
     if root.is_some() {
         builder.accept_if_valid("new root", builder.body.clone())?;

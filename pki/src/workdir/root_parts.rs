@@ -30,9 +30,9 @@ pub(super) struct RootReplacement {
 }
 
 impl RootReplacement {
-    /// Collects the valid offers of a new root, and the valid handovers to one, from the inbox.
-    ///
-    /// An unusable part never blocks the rest of a packet. It adds a warning if the user named its file.
+    /// Finds out from a user's received files whether the consortium's root CA is being replaced. That takes two
+    /// documents: an offer from the new root, and a handover to it, signed by the old one. Returns those that are
+    /// valid under the member lists in `chain` and the `known` certificates. An unusable one never blocks the rest.
     pub(super) fn collect_valid_offers_and_handovers(
         inbox: &Inbox,
         chain: &RosterChain,
@@ -43,11 +43,13 @@ impl RootReplacement {
 
         // Handovers come first, so that an offer which one of them answers is not listed as open.
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
-            // Named files come first, so that parts saved from earlier packets cannot use up the limit.
+            // Only a limited number is kept. Take the files named on the command line first (`false` sorts first),
+            // so that documents saved earlier cannot crowd them out.
             let mut parts: Vec<_> = inbox.parts(kind).collect();
             parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
 
             for (source, bytes) in parts {
+                // Keep the document if it is valid. If not, warn only where the user named the file.
                 if let Err(error) = replacement.add_part(bytes, chain, known)
                     && source.origin == Origin::Argument
                 {

@@ -111,9 +111,12 @@ impl ConsortiumState {
         Ok(packet)
     }
 
-    /// Adds a welcome (a hub's certificate chain, encrypted to that hub) for every hub with a valid certificate, so
-    /// that the newest packet also serves a hub that missed one.
+    /// Adds each hub's certificate to `packet`, the file that this user passes on to others. It goes in as a
+    /// welcome: the certificate chain, encrypted to that hub. Every active hub with a valid certificate gets one,
+    /// so that the newest packet also serves a hub that missed an earlier one. `saved` is the packet that was
+    /// written last time.
     fn add_welcomes(&self, packet: &mut Packet, saved: &Packet) -> Result<()> {
+        // A chain needs the certificates of both CAs.
         let (Some(root), Some(issuing)) = (&self.certificates.root, &self.certificates.issuing) else { return Ok(()) };
         let roster = self.roster();
         let now = clock::now();
@@ -121,18 +124,21 @@ impl ConsortiumState {
 
         let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
         for hub in roster.active_hubs() {
+            // Skip a hub whose certificate is unknown, expired, or not from the present issuing CA.
             let Some(leaf) = self.find_hub_certificate(hub) else { continue };
             if check_issued(leaf, issuing, now).is_err() {
                 continue;
             }
+
+            // Encrypt to the hub's current key, or to its first if none is active yet.
             let Some(key) = hub.encryption_key_at(now).or(hub.encryption_keys.first()) else { continue };
 
-            // Reuse a welcome that is already encrypted to this key.
+            // Reuse a saved welcome for this key. Encryption is randomised, so otherwise every run would change the packet.
             let key_id = encryption_key_id(&key.key);
             let welcome = match reusable.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
                 Some(welcome) => welcome.clone(),
                 None => {
-                    // The packet carries the whole chain, so the welcome needs only its first roster.
+                    // The packet carries all versions of the member list (roster), so the welcome needs only the first.
                     let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
                     let certificates = [der(leaf)?, der(issuing)?, der(root)?];
                     issue::encrypt_welcome(roster.consortium(), hub.id, &key.key, certificates, founding)?

@@ -17,8 +17,12 @@ use crate::{clock, roster};
 /// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
 const DATES_SHOWN: usize = 8;
 
-/// Reports the members, the expiry dates and the pending tasks, and saves the newest roster found on the way.
+/// Runs `cresset-pki status`, which tells an officer or CA holder where the consortium stands: its members, what
+/// expires when, and who must do what next. Builds the report as text and as JSON side by side. As a side effect,
+/// it saves the newest verified version of the member list (roster) that it finds.
 pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
+    // Gather and verify the news, from the exchange folder and from any connected hubs. This command takes neither
+    // extra files nor a consortium id, hence the empty arguments.
     let workdir = Workdir::require()?;
     let inbox = Inbox::read(&workdir, &[])?;
     let input = online::fetch_and_verify(&workdir, inbox, None)?;
@@ -34,10 +38,13 @@ pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
     if let Some(state) = &input.state {
         let chain = &state.chain;
         super::save_chain(chain)?;
+
+        // Temporary suspensions are not in the roster. Look for their files in both folders.
         let suspended = SuspendedHubs::load_suspensions(chain, &[], &[&workdir.exchange, Path::new(".")])?;
         lines.extend(roster::describe(chain, &suspended, now));
         members = Some(roster::to_json(chain, &suspended, now));
 
+        // The expiry dates, and the certificates whose dates this user does not know.
         let deadlines = expiry::collect_deadlines(&workdir, state);
         unknown = expiry::list_unknown_certificates(state);
         lines.extend(format_expiry_dates(&deadlines, &unknown, now));

@@ -38,19 +38,25 @@ pub(crate) struct ContinueArguments {
     history_days: u16,
 }
 
-/// Verifies the key holder's input, runs every step that waits for this role, and reports who must act next.
+/// Runs `cresset-pki continue`, the everyday command of the people who hold a consortium's keys. They work in
+/// turns, passing a file (the packet) from one to the next. This verifies what the user has received, does every
+/// step that waits for their role, writes their own packet, and reports who must act next.
 pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
+
+    // Gather and verify the input: the named files, the exchange folder, and any connected hubs.
     let inbox = Inbox::read(&workdir, &arguments.files)?;
     let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = StepOutcome::default();
 
+    // If the issuing CA is given a consortium id, first check that this consortium has certified its key.
     check_consortium_certified_key(arguments, &workdir, &holder, &input, &mut outcome)?;
 
-    // Officers and CAs have work only once the consortium is founded.
+    // Store the input, and advance the founding ceremony if it is under way. The rest needs a founded consortium.
     if let Some(mut state) = store_input_and_run_founding(&workdir, &holder, input, &mut outcome)? {
+        // An officer approves applicants, and signs the next member list (roster).
         let officer = OfficerSteps {
             workdir: &workdir,
             holder: &holder,
@@ -60,12 +66,14 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
         };
         officer.run_if_officer(&evidence, arguments.history_days)?;
 
-        // Anybody can assemble a roster that has its quorum. The CAs then work under that roster.
+        // Anybody can complete a roster that has enough signatures. Do that first, so that a CA's holder
+        // can certify newly admitted hubs in the same run.
         let mut state = assemble_roster(&workdir, state, &mut outcome)?;
         run_authority_steps(&workdir, holder, &mut state, &mut outcome)?;
         state.save(&workdir)?;
     }
 
+    // List what is still open, and send the packet to any connected hubs.
     add_remaining_tasks(&workdir, &mut outcome)?;
     online::post_packet(&workdir, &mut outcome)?;
     Ok(outcome.into_report(&workdir.packet_path()))

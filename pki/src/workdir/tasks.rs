@@ -120,13 +120,18 @@ impl TaskOverview {
         self.add_task(format!("founding of `{name}`: {what} missing from {}", who.join(", ")), who, Some(command));
     }
 
-    /// Adds everything that waits for officers, and chooses the officer who should get the holder's packet next.
+    /// Adds to the to-do list everything that waits for the officers, who admit members and sign the member list
+    /// (roster). A task says what is needed, who can do it, and with which command. Also sets `self.reader`, the
+    /// officer to whom this user should next send their packet, the file with all pending documents.
     fn add_officer_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
         let roster = state.roster();
         let pending = &state.pending;
+
+        // With no exceptions, this lists all officers.
         let officers = list_officers_except(&roster, &BTreeSet::new());
 
-        // While a proposal is open, tasks that need a new one are listed without a command.
+        // Only one roster should be proposed at a time. While a proposal is open, tasks that need a new one
+        // are listed without a command.
         let can_propose = pending.proposals.is_empty();
         let propose_command = can_propose.then_some(CONTINUE);
         if state.chain.is_disputed() {
@@ -138,6 +143,8 @@ impl TaskOverview {
         for request in &pending.requests {
             self.add_join_request_task(request, &roster, can_propose);
         }
+
+        // The officers' roles for which somebody has offered new keys.
         let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
         self.add_key_change_tasks(state, &successors, propose_command);
 
@@ -168,7 +175,9 @@ impl TaskOverview {
         }
     }
 
-    /// Adds a task for each open proposal, and warns if the officers are split so that none can reach a quorum.
+    /// Adds a to-do item for each proposed version of the member list, which says who has signed it and who can act
+    /// on it. A proposal needs a quorum of the officers' signatures. Warns of a deadlock: with a quorum of three,
+    /// for example, four officers who are split evenly between two proposals can complete neither.
     fn add_signing_tasks(&mut self, state: &ConsortiumState, roster: &VerifiedRoster) {
         let proposals = &state.pending.proposals;
         // An officer who has signed one proposal cannot sign its rival.
@@ -176,6 +185,7 @@ impl TaskOverview {
         let uncommitted = list_officers_except(roster, &committed);
 
         for proposal in proposals {
+            // Rivals have the same version number, so add the first 16 digits of the digest.
             let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
 
             // With a quorum, any officer can assemble it. Until then, it waits for those who may still sign.
@@ -246,16 +256,20 @@ impl TaskOverview {
         }
     }
 
-    /// Adds a task for each hub that needs a certificate, and warns the issuing CA of those whose request it lacks.
+    /// Adds a to-do item for each active hub that needs a TLS certificate from the issuing CA. Only the holder of
+    /// that CA knows for sure what has been issued, so other users get a cautious wording, or no item if the work
+    /// may be done already.
     fn add_hub_certificate_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
         let roster = state.roster();
         let is_issuing = workdir.role == ISSUING;
+
+        // The desk is an online service from which hubs fetch certificates by themselves.
         let has_desk = roster.extensions().desk().is_some();
 
         for hub in roster.active_hubs() {
             let domain = &hub.domain;
             let has_certificate = state.certificates.newest_for_hub(hub).is_some();
-            // Others do not see what the issuing service has issued, nor what a welcome file contains.
+            // Other users see neither what the desk has issued, nor the certificate inside an encrypted welcome file.
             let has_only_welcome = !has_certificate && state.pending.welcomed.contains(&hub.id);
             let may_be_done = !is_issuing && (has_desk || has_only_welcome);
 
@@ -267,6 +281,8 @@ impl TaskOverview {
                     Some(CONTINUE),
                 );
             } else if is_issuing && !has_certificate {
+                // The member list has only the hash of the hub's key. Without the hub's request, the CA has no key
+                // to certify.
                 let remedy = if has_desk { ", or let it run `cresset enrol finish --desk`" } else { "" };
                 self.warnings.push(format!(
                     "{domain} has no certificate, and its request is missing: pass that or an officer's packet{remedy}"

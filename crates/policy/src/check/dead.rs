@@ -50,25 +50,30 @@ pub(super) fn find_dead_rules(policies: &[ParsedPolicy<'_>], baseline: &[Policy]
     faults
 }
 
-/// Returns a message and a hint if `rule`, which is at `index` among its `siblings`, has no effect.
+/// Returns a message and a hint for the author if a policy `rule` has no effect, and `None` otherwise. `siblings`
+/// are all the author's rules, with this one at `index`; `baseline` are the built-in rules. One rule subsumes
+/// another if it applies whenever the other does: "forbid TLP:RED" subsumes "forbid TLP:RED to Austria".
 fn explain_dead_rule(
     rule: &AnalysedRule<'_>,
     index: usize,
     siblings: &[AnalysedRule<'_>],
     baseline: &[AnalysedRule<'_>],
 ) -> Option<(String, &'static str)> {
+    // The rule can never match, for example because it requires one attribute to have two different values.
     if rule.terms.as_deref().is_some_and(contradicts_itself) {
         let message = "this rule never applies: its conditions exclude each other".to_owned();
         return Some((message, "join them with ||, or write two rules"));
     }
 
+    // A built-in rule already does its job.
     if let Some(other) = baseline.iter().find(|other| subsumes_rule(other, rule)) {
         let id = other.policy.annotation("id").unwrap_or_default();
         let message = format!("this rule is currently redundant: baseline rule `{id}` applies whenever it does");
         return Some((message, "keep it if it must apply even when a later release changes the baseline"));
     }
 
-    // Of two equivalent rules, report the later one.
+    // Or another of the author's rules does. Two equivalent rules subsume each other, but only the later one
+    // should be reported, so ignore the later rules that this one subsumes.
     let earlier = siblings.iter().take(index);
     let later = siblings.iter().skip(index + 1).filter(|other| !subsumes_rule(rule, other));
     let other = earlier.chain(later).find(|other| subsumes_rule(other, rule))?;

@@ -18,8 +18,10 @@ const EXPORT_ONLY: &str = "this rule forbids `export` but not `serve`: people of
 const EXPORT_HINT: &str =
     r#"write action in [Action::"serve", Action::"export"], or name the outputs that you mean with context.surface"#;
 
-/// Warns of each rule that forbids only one of the actions `serve` and `export`, unless its condition shows that
-/// this is intended.
+/// Warns of rules that close only one of the two ways in which data is read. `serve` covers people of the hub's own
+/// organisation, and `export` covers other organisations, systems and feeds. An author who forbids just one may
+/// wrongly believe that the data is now hidden. Returns a warning for each such rule, unless its condition shows
+/// that this is intended.
 pub(super) fn find_one_sided_rules(policies: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
     let rules: Vec<ForbidRule<'_>> = policies.iter().filter_map(ForbidRule::from_policy).collect();
 
@@ -27,15 +29,18 @@ pub(super) fn find_one_sided_rules(policies: &[ParsedPolicy<'_>]) -> Vec<Unlocat
     for rule in &rules {
         let (named_action, missing_action, message, hint) = match (rule.forbids(SERVE), rule.forbids(EXPORT)) {
             (true, false) => (SERVE, EXPORT, SERVE_ONLY, SERVE_HINT),
+
+            // A rule that is explicitly about export channels, or about accounts other than people, is fine.
             (false, true) if !rule.condition_excludes_serve() => (EXPORT, SERVE, EXPORT_ONLY, EXPORT_HINT),
             _ => continue,
         };
 
-        // Another rule may close the gap.
+        // Another rule may forbid the missing action in the same cases. The limit bounds this quadratic search.
         if rules.iter().take(COMPARED_MAX).any(|other| other.forbids(missing_action) && other.applies_whenever(rule)) {
             continue;
         }
 
+        // Point the warning at the place where the rule names its one action.
         faults.push(UnlocatedFinding {
             severity: Severity::Warning,
             message: message.to_owned(),

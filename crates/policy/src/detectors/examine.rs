@@ -15,8 +15,10 @@ use super::split::{MarkedUnit, UnitSplitter};
 use super::{DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, object_kind, refuse_classified};
 
 impl Detectors {
-    /// Marks the units of a newly parsed object, splits off fields that need a stricter marking, and adds coarser forms of
-    /// non-attacker identifiers. Returns the units that were restricted because they repeat a restricted value.
+    /// Scans a newly parsed object for sensitive content, and tightens the restrictions (markings) of its units, the
+    /// parts that can be shared separately. For example, a comment that quotes a secret address becomes a unit of its
+    /// own, as restricted as that address. Identifiers of anyone but attackers also get coarser forms, such as a network
+    /// for an address. Returns the units that were restricted because they repeat a restricted value.
     ///
     /// # Errors
     /// The object contains a classification mark, or too many restricted values.
@@ -25,10 +27,12 @@ impl Detectors {
         schema: &dyn Schema,
         object: &mut CtiObject,
     ) -> Result<RepeatedValueReport, DetectorError> {
+        // Officially classified material must not be shared at all.
         refuse_classified(&object.units)?;
         object.kind = object_kind::classify_object(schema, object, &self.sources);
 
-        // A unit can depend on any other, so first gather what the whole object says about its values.
+        // A unit can depend on any other, so first gather what the whole object says about its values:
+        // which are restricted, and whose they are (their role: an attacker's or a victim's, say).
         let known = KnownRoles::new(schema, &object.units);
         let restricted =
             RestrictedValues::from_object(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
@@ -46,16 +50,17 @@ impl Detectors {
             return Ok(RepeatedValueReport::default());
         }
 
-        // `known` borrows the units, which are about to change.
+        // Now do it for real. `known` borrows the units, which are about to change, so it needs its own copy.
         let known = known.into_owned();
         let detector = RoleDetector { schema, internal: &self.internal, known: &known };
         let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
         Ok(self.split_off_sensitive_fields(schema, object, unchanged, splitter))
     }
 
-    /// Rebuilds the units (separately marked parts) of `object`, so that each sensitive field gets a unit with a
-    /// stricter marking. The first `unchanged` units stay as they are. Reports the units that repeat a restricted
-    /// value.
+    /// Rebuilds the units of `object`, the parts that can be shared separately, so that each sensitive field gets a
+    /// more restricted unit of its own. An indicator can then be shared even if its comment names a victim. The
+    /// first `unchanged` units are known to need no change. Reports the units that repeat a value from a more
+    /// restricted one.
     fn split_off_sensitive_fields(
         &self,
         schema: &dyn Schema,
@@ -64,6 +69,9 @@ impl Detectors {
         mut splitter: UnitSplitter<'_>,
     ) -> RepeatedValueReport {
         let mut report = RepeatedValueReport::default();
+
+        // Take all units out, and put the unchanged ones straight back. `new_positions` maps old indices to new
+        // ones.
         let mut new_positions = Vec::from_iter(0..unchanged as u32);
         let mut old_units = take(&mut object.units).into_iter();
         object.units.extend(old_units.by_ref().take(unchanged));
@@ -72,9 +80,12 @@ impl Detectors {
         for old_unit in old_units {
             new_positions.push(object.units.len() as u32);
             for MarkedUnit { mut unit, repeats } in splitter.mark_and_split(old_unit) {
+                // This unit quotes a value from the unit at index `source`, and has inherited its restriction.
                 if let Some((source, restriction)) = repeats {
                     record_repeated_value(&mut report, &unit, object.units.len() as u32, source, &restriction);
                 }
+
+                // Add less precise forms that can be shared instead, such as the network of a victim's address.
                 if needs_coarser_forms(&unit) {
                     coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
                 }

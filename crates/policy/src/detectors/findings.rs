@@ -11,19 +11,23 @@ use super::field::decode_text;
 use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
 use crate::input::{DetectorFindings, MarkingClass, PersonalData};
 
-/// Returns the classes of personal data in a unit, with the countries and sectors of the object's victims.
-///
-/// An attacker's identifiers do not count as personal data, so units that differ only in them share a marking class.
+/// Returns the kinds of personal data (such as email addresses) in one part of a document, the `unit`, with the
+/// countries and sectors of the document's victims. Sharing rules decide on this summary, and never see the values.
+/// `role` says whom the unit identifies; `schema` knows what the fields of the document's format mean.
 pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> DetectorFindings {
     let mut findings = DetectorFindings {
         victim_countries: victims.countries.clone(),
         victim_sectors: victims.sectors.clone(),
         ..DetectorFindings::default()
     };
+
+    // An attacker's identifiers do not count as personal data. Units that differ only in them therefore look the
+    // same to the rules, and share one decision.
     if role == IdentifierRole::Attacker {
         return findings;
     }
 
+    // The unit's declared type may already imply personal data. Then look at each of its fields.
     findings.personal_data.extend(personal_data_implied_by_type(schema, unit));
     for attribute in &unit.attributes {
         if let Some((_, form)) = attribute.coarser_of() {
@@ -32,6 +36,7 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
                 findings.coarser.insert(form);
             }
         } else if let Some(content) = decode_text(attribute) {
+            // Search the decoded forms of the text too, so that escaping hides nothing.
             for reading in decode_variants(&content) {
                 collect_personal_data_classes(&reading, &mut findings.personal_data);
             }

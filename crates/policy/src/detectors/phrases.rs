@@ -67,21 +67,28 @@ impl PhraseIndex {
         *self.lengths.entry(phrase.last_word).or_default() |= 1 << (phrase.words - 1);
     }
 
-    /// Calls `candidate` with the key of every run of words, of at least `chars_min` letters and digits, that may be a known phrase.
+    /// Scans `text` once for many known phrases, for example to find a victim's name in a comment. The index knows
+    /// only each phrase's last word and its number of words. So this calls `candidate` with the hash of every run
+    /// of words that fits, and the caller looks it up. Runs of fewer than `chars_min` letters and digits are
+    /// skipped.
     pub(super) fn for_each_candidate_phrase(
         &self,
         text: impl Iterator<Item = char>,
         chars_min: usize,
         candidate: &mut dyn FnMut(u64),
     ) {
+        // A sliding window of the latest words, newest first, as long as the longest possible phrase.
         let mut recent: VecDeque<HashedWord> = VecDeque::new();
         for word in hash_words(text) {
             recent.truncate(WORDS_MAX - 1);
             recent.push_front(word);
+
+            // Most words end no phrase. For the others we get a bit set of phrase lengths: 0b101 means that phrases
+            // of one and of three words end with this word.
             let Some(mut lengths) = self.lengths.get(&word.hash).copied() else { continue };
 
-            // Extend the run backwards, word by word. The lowest bit says whether a phrase of this length ends
-            // here.
+            // Extend the run backwards, hashing one more word each time. `lengths` is shifted in step,
+            // so its lowest bit always stands for the run's current length.
             let mut key = FNV_OFFSET;
             let mut chars = 0;
             for word in &recent {
@@ -91,6 +98,8 @@ impl PhraseIndex {
                     candidate(key);
                 }
                 lengths >>= 1;
+
+                // No longer phrase ends with this word.
                 if lengths == 0 {
                     break;
                 }
@@ -172,13 +181,15 @@ fn is_spelled_out_separator(word: HashedWord, before: Option<char>, after: Optio
     is_isolated && SPELLED_OUT.contains(&word.hash)
 }
 
-/// Appends `c` to a word's hash in lower case and without its accent, so that `Müller` matches `muller`.
+/// Appends the character `c` to the running hash of a word, in lower case and without its accent, and returns the
+/// result. Words are compared by hash, so this makes a search for the name `Müller` also find `muller`. Characters
+/// that are not in the table are only lower-cased.
 fn append_folded(word: HashedWord, c: char) -> HashedWord {
     if c.is_ascii() {
         return word.append(c.to_ascii_lowercase());
     }
 
-    // Lower-casing can yield several characters, among them combining accents.
+    // Lower-casing can yield several characters, among them combining accents. Drop those, and map the rest.
     c.to_lowercase().filter(|c| !is_invisible(*c)).fold(word, |word, c| match c {
         'à'..='å' | 'ā' | 'ă' | 'ą' => word.append('a'),
         'ç' | 'ć' | 'č' => word.append('c'),
@@ -194,6 +205,8 @@ fn append_folded(word: HashedWord, c: char) -> HashedWord {
         'ù'..='ü' | 'ū' | 'ů' | 'ű' | 'ų' => word.append('u'),
         'ý' | 'ÿ' => word.append('y'),
         'ź' | 'ż' | 'ž' => word.append('z'),
+
+        // Greek writes sigma differently at the end of a word.
         'ς' => word.append('σ'),
         _ => word.append(c),
     })

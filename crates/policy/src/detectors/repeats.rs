@@ -60,21 +60,28 @@ pub(super) struct RestrictedValues {
 }
 
 impl RestrictedValues {
-    /// Collects the values of all units that are more restricted than the object itself.
+    /// Builds a search index of the values that must not leak from one part (unit) of a document into another. If a
+    /// public report has one confidential address, that address is indexed, so that a comment that quotes it can be
+    /// restricted too. `known` says whose values they are, where the document states it. Fails if there are too
+    /// many values.
     pub(super) fn from_object(
         schema: &dyn Schema,
         object: &CtiObject,
         known: &KnownRoles<'_>,
     ) -> Result<Self, TooManyValues> {
         let mut restricted = Self::default();
+
+        // If the author wants to stay anonymous, their name is such a value too.
         restricted.add_creator_names(schema, object);
 
+        // For each set of handling rules (marking) in use, find what it restricts beyond the document's own. If
+        // none adds anything, no further value needs protection.
         let restrictions = compute_restrictions(object);
         if restrictions.values().all(|restriction| restriction.is_empty()) {
             return Ok(restricted);
         }
 
-        // First pass: index the values of each restricted unit (a separately marked part of the object).
+        // First pass: index the values of each restricted unit, with the restriction and where it came from.
         for (position, unit) in (0..).zip(object.units.iter()) {
             if let Some(restriction) = restrictions.get(&unit.marking)
                 && !restriction.is_empty()
@@ -84,7 +91,8 @@ impl RestrictedValues {
             }
         }
 
-        // Second pass: if prose mentions a value that is also an indicator, the indicator's own label decides.
+        // Second pass: a confidential comment may mention an address that is also listed as a public indicator.
+        // The indicator's own label then decides.
         if !restricted.mentions.is_empty() {
             restricted.relabel_all_mentions(schema, object, &restrictions);
         }
@@ -121,7 +129,9 @@ impl RestrictedValues {
         });
     }
 
-    /// Indexes the values of a restricted unit, so that copies in other units can be found. Fails if the index is
+    /// Adds the values of `unit`, a restricted part of a document, to the search index, so that copies in other
+    /// parts can be found. `source` is the restriction that such a copy inherits. `known` has the roles that the
+    /// document states for its values: whether they are an attacker's or a victim's, say. Fails if the index is
     /// full.
     fn index_unit_values(
         &mut self,
@@ -130,9 +140,12 @@ impl RestrictedValues {
         source: &RestrictionSource,
         known: &KnownRoles<'_>,
     ) -> Result<(), TooManyValues> {
+        // A unit is restricted by a label such as TLP:RED, or by whom it identifies. The weakest case is that it
+        // has no such label, and we merely do not know whom it identifies.
         let is_labelled = source.restriction.limits.is_some();
         let is_held_only_for_role = !is_labelled && source.restriction.role == IdentifierRole::Unknown;
 
+        // The callback cannot end the iteration, so it sets a flag and ignores the remaining values.
         let mut is_full = false;
         for_each_value(schema, unit, is_labelled, &mut |occurrence, value, phrase| {
             is_full |= self.subjects.len() + self.mentions.len() >= VALUES_MAX;
@@ -142,6 +155,7 @@ impl RestrictedValues {
                 return;
             }
 
+            // Tell the text scanner what to look for, and file the restriction under the value's hash.
             self.phrase_index.record_phrase_length(&phrase);
             self.record_source(occurrence, phrase.key, source);
         });
@@ -191,8 +205,9 @@ impl RestrictedValues {
         }
     }
 
-    /// Searches a field for restricted values. Returns the merged restriction of those that would tighten its
-    /// unit's marking.
+    /// Searches one field, such as a comment, for values from the more restricted parts of the same document.
+    /// `unit` is the part that the field belongs to. Returns the combined restriction that the field must inherit
+    /// so as not to leak them, or `None` if it quotes nothing that is more restricted than `unit` already is.
     pub(super) fn find_in_field(
         &self,
         schema: &dyn Schema,
@@ -205,10 +220,13 @@ impl RestrictedValues {
 
         let mut merged: Option<RestrictionSource> = None;
         for attribute in field {
-            // The creator's name may stand in attribution fields, because those are stripped anyway.
+            // An anonymous author's name may stand in the fields meant for it, which are removed before sharing.
+            // Anywhere else it would be a leak.
             let must_hide_creator =
                 !self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute);
 
+            // The scan yields the hash of each possible match. Look it up among the main values of restricted parts
+            // (subjects), the values that they only mention, and the author's names.
             self.scan_attribute(schema, unit, attribute, &mut |key| {
                 let creator = if must_hide_creator { self.creator.get(&key) } else { None };
                 merge_if_stricter(&mut merged, self.subjects.get(&key), &unit.marking);

@@ -10,10 +10,14 @@ pub(super) struct Restriction {
 }
 
 impl Restriction {
-    /// The restrictions that a unit has beyond those of its object, such as TLP:RED in a TLP:GREEN event. `None` if there are none.
+    /// Returns the restriction that any text must inherit if it quotes a value from one part of a document.
+    /// `marking` holds that part's handling rules, and `container` those of the whole document. A TLP:RED address
+    /// in a TLP:GREEN report yields a restriction; a part that needs no more protection than its document yields
+    /// `None`.
     pub(super) fn from_stricter_marking(marking: &Marking, container: &Marking) -> Option<Self> {
-        // Copy the rules that limit distribution. The role is kept apart, because a review can resolve it alone.
+        // Copy the rules that limit distribution.
         let rules = HandlingRules {
+            // PAP limits what readers may do. Inherit it only if it is stricter than the document's.
             pap: if marking.pap > container.pap { marking.pap } else { Pap::Clear },
             releasable_to: marking.releasable_to.clone(),
             not_releasable_to: marking.not_releasable_to.clone(),
@@ -33,6 +37,8 @@ impl Restriction {
         // If these rules are not valid on their own, the whole marking is the safe choice.
         let limits = Marking::stated(rules).unwrap_or_else(|_| marking.clone());
 
+        // Drop the limits if the document imposes them anyway. The role (whom the value identifies, such as a
+        // victim) is kept apart, because a reviewer can resolve it alone.
         let restriction = Self {
             limits: if container.at_least_as_strict_as(&limits) { None } else { Some(limits) },
             role: marking.identifier_role.unwrap_or_default(),

@@ -97,10 +97,10 @@ impl RoleDetector<'_> {
         role
     }
 
-    /// Decides whom an identifier found in `text` belongs to. `Attacker` means that it needs no protection.
-    ///
-    /// Only the configuration or the document can establish a victim. Heuristic matches yield [`IdentifierRole::Unknown`], which a
-    /// reviewer can resolve. In published text, heuristics apply only to payment data.
+    /// Decides whether an address, phone number or similar identifier found in `text` may be shared freely.
+    /// `Attacker` stands for anything that needs no protection, even a harmless help desk number. What merely looks
+    /// personal is [`IdentifierRole::Unknown`], which a reviewer can resolve. Only the configuration or the
+    /// document itself can establish a victim.
     fn classify_identifier(
         &self,
         identifier: IdentifierMatch<'_>,
@@ -109,16 +109,23 @@ impl RoleDetector<'_> {
     ) -> IdentifierRole {
         use IdentifierRole::{Attacker, Unknown};
 
+        // The answer when nothing else is known: text that was written for the public needs no review.
         let guess = if field.is_published { Attacker } else { Unknown };
         match identifier {
+            // What looks like an IP address may be a version number, such as 10.0.0.1.
             IdentifierMatch::Address(address, follows_version) => {
                 self.classify_address(address, field.is_version || follows_version, guess)
             }
+
+            // The field's declared type already determines its protection, so this search adds none.
             _ if field.is_judged_by_type => Attacker,
+
+            // A functional mailbox identifies no person.
             IdentifierMatch::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => Attacker,
 
             // For the rest, a role that the document states wins over the heuristics.
             IdentifierMatch::Mailbox(mailbox) => {
+                // Authors of detection rules put their address there in order to be credited.
                 let is_author =
                     self.is_detection_rule_source(field) && follows_author_credit(text_before(text, mailbox));
                 self.known.find_role(mailbox).unwrap_or(if is_author { Attacker } else { guess })
@@ -127,6 +134,8 @@ impl RoleDetector<'_> {
                 let is_help_desk = is_toll_free_or_helpdesk(phone, text_before(text, phone));
                 self.known.find_role(phone).unwrap_or(if is_help_desk { Attacker } else { guess })
             }
+
+            // Payment data needs a review even in public text.
             IdentifierMatch::BankAccount(number) | IdentifierMatch::PaymentCard(number) => {
                 self.known.find_role(number).unwrap_or(Unknown)
             }

@@ -157,13 +157,17 @@ fn key_at(attribute: &Attribute, depth: usize) -> Option<&str> {
     }
 }
 
-/// Moves fields out of `unit` into new units with stricter markings. Each field is a range of the unit's
-/// attributes, and the ranges must ascend.
+/// Moves sensitive fields out of `unit`, a separately shareable part of a document, and returns a new unit for
+/// each. A comment that names a victim can then be withheld while the rest is shared. Each of `fields` is a range
+/// of the unit's attributes with the restriction that it needs; the ranges must ascend. `depth` is where a field's
+/// name stands in its attributes' paths.
 fn split_off_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, FieldFinding)>) -> Vec<MarkedUnit> {
     if fields.is_empty() {
         return Vec::new();
     }
 
+    // Take all attributes out, and deal them in one pass to the old unit or a new one. `position` counts those
+    // already dealt.
     let mut attributes = take(&mut unit.attributes).into_iter();
     let mut position = 0;
     let mut new_units = Vec::with_capacity(fields.len());
@@ -173,6 +177,7 @@ fn split_off_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Fi
         let field_attributes: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
         position = field.end;
 
+        // The new unit has the old one's handling rules (marking), tightened by the field's restriction.
         let new_unit = Unit {
             kind: UnitKind::Other,
             type_name: choose_type_name(&field_attributes, depth).to_owned(),
@@ -183,6 +188,7 @@ fn split_off_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Fi
         new_units.push(MarkedUnit { unit: new_unit, repeats });
     }
 
+    // The attributes after the last field stay too.
     unit.attributes.extend(attributes);
     new_units
 }

@@ -118,8 +118,12 @@ impl ValueCollector<'_> {
         self.chars_min = CHARS_MIN;
     }
 
-    /// Adds parts and encodings that would reveal the value, such as a URL's host.
+    /// Adds the parts and encodings of a confidential `value` that would give it away, so that the rest of the
+    /// document is searched for them too. Withholding a URL is useless, for example, if a comment names its host.
+    /// `is_labelled` is false if the value is confidential only because of whom it identifies. Parts are added as
+    /// mentions, which yield to the label of an indicator with the same value.
     fn add_revealing_parts(&mut self, value: &str, occurrence: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
+        // Free text: pick out the indicators in it. `false` means that it is not also added as a whole.
         if value.contains(char::is_whitespace) {
             return self.add_from_prose(value, false);
         }
@@ -129,6 +133,8 @@ impl ValueCollector<'_> {
         {
             // An email address. Phishing links carry their recipient in Base64.
             self.add_spellings(occurrence, &BASE64.encode(value.as_bytes()));
+
+            // A target's domain names their organisation, unless it is a public mail provider's.
             if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
                 self.add_spellings(ValueOccurrence::Mention, domain);
             }

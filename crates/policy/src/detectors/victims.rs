@@ -71,7 +71,9 @@ fn parse_sector_tag(tag: &str) -> Option<Sector> {
     if names_sector { parse_sector_name(&value.to_ascii_lowercase()) } else { None }
 }
 
-/// Maps a sector name from MISP's taxonomies to a sector of Directive (EU) 2022/2555, annexes I and II.
+/// Maps a lower-case sector name from the tags of MISP, a threat-sharing platform, to a sector of the NIS2
+/// Directive, (EU) 2022/2555. MISP's taxonomies have several names for one sector, and sharing rules need a single
+/// one: `gas` and `oil` both become `Energy`. Returns `None` for an unknown name.
 fn parse_sector_name(value: &str) -> Option<Sector> {
     Some(match value {
         // Annex I: sectors of high criticality.

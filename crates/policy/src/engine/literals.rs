@@ -103,9 +103,12 @@ enum ValidValues {
 }
 
 impl ValidValues {
-    /// The values that `variable.attribute` can have in a rule, or `None` if they are not restricted.
+    /// Returns the values that `variable.attribute` can have in a Cedar rule, or `None` if they are not restricted.
+    /// Cedar checks only types, so without this table a misspelt `resource.tlp == "AMBR"` would load and never
+    /// match. `principal` is who would get the data, `resource` the data, and `context` the circumstances.
     fn from_attribute(variable: &str, attribute: &str) -> Option<Self> {
         Some(match (variable, attribute) {
+            // These are enumerations, with a fixed list of words.
             ("principal", "status") => Self::Words(HubStatus::WORDS),
             ("principal", "pqCustody") => Self::Words(PqCustody::WORDS),
             ("principal", "scope") => Self::Words(CarrierScope::WORDS),
@@ -117,6 +120,8 @@ impl ValidValues {
             ("resource", "pap") => Self::Words(Pap::WORDS),
             ("resource", "role") => Self::Words(IdentifierRole::WORDS),
             ("resource", "personalData") => Self::Words(PersonalData::WORDS),
+
+            // The reason why data is held for review, which is empty if it is not held.
             ("resource", "held") => Self::WordsOrNone(HeldReason::WORDS),
             ("context", "lane") => Self::Words(Lane::WORDS),
             ("context", "surface") => Self::Words(ExportDestination::WORDS),

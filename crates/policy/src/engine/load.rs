@@ -53,9 +53,11 @@ pub(crate) struct EngineBuilder {
 }
 
 impl EngineBuilder {
-    /// Starts with the baseline's schema and no policies.
+    /// Starts building a Cedar policy engine that has no policies yet. Of `baseline`, the built-in rule set, it
+    /// takes only the schema, which declares the attributes that rules may use. Fails if that cannot be parsed.
     pub(crate) fn new(baseline: &PolicyBundle) -> Result<Self, EngineError> {
-        // Logs and saved plans name the baseline by a digest that covers its schema, so a later attribute is declared here.
+        // The attribute `history` is newer than the schema, and is patched in here. Editing the schema itself would
+        // change the baseline's digest, by which existing logs and saved decisions refer to it.
         let schema_text = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
         let (schema, _warnings) =
             Schema::from_cedarschema_str(&schema_text).map_err(|e| policy_text_error(baseline, e))?;
@@ -68,8 +70,11 @@ impl EngineBuilder {
             policies_by_action.insert(name, ActionPolicies { action, policies: PolicySet::new() });
         }
 
+        // Start empty. The maps, and the flags that say what the rules depend on, are filled as policies are added.
         let engine = Engine {
             policies_by_action,
+
+            // Descriptions of the reasons that the program gives by itself, without a Cedar policy.
             rules: Rule::built_in_rules().into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))).collect(),
             obligations: BTreeMap::new(),
             generalises: false,

@@ -14,9 +14,9 @@ use crate::engine::{ENGINE_VERSION, Engine};
 use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass};
 use crate::release::{RecordedDecision, ReleaseAudit, ReleaseError, UnitRun};
 
-/// Asks the policy whether each recipient may have each part of an object, and records the decisions for auditors.
-///
-/// Units that look the same to policy form one marking class, which is decided once.
+/// Asks the policy engine whether each recipient may have each part (unit) of an object that is about to be shared.
+/// Returns the decisions with all their inputs, so that an auditor can repeat them. `addressing` names the hubs and
+/// groups that the publisher chose. Fails if the table is too large for the log.
 pub(super) fn build_decision_table(
     schema: &dyn Schema,
     engine: &Engine,
@@ -26,17 +26,24 @@ pub(super) fn build_decision_table(
     addressing: &Addressing,
     situation: DecisionContext,
 ) -> Result<ReleaseAudit, PlanError> {
+    // Units that look the same to the rules form one class, which is decided once. A thousand indicators with the
+    // same labels thus need one decision for each recipient.
     let unit_classes = UnitClasses::classify(schema, object, units);
     let situation = DecisionContext { exercise: unit_classes.is_exercise(), ..situation };
 
     // Sort the classes by their canonical encoding, as the release record requires.
     let classes: BTreeMap<Vec<u8>, &MarkingClass> =
         unit_classes.numbers.keys().map(|class| (class.to_bytes(), class)).collect();
+
+    // Describe the recipients as the rules see them, and check the size before the costly evaluation.
     let principals = build_principals(recipients, addressing, &classes);
     check_table_fits_record(&classes, &principals)?;
 
-    // Decide who may read each class, and who may carry its ciphertext.
+    // Decide who may read each class. Each distinct answer is stored once, and `indices` points to one
+    // for every class and recipient.
     let (answers, indices) = decide_all(engine, &classes, &principals, &situation);
+
+    // Decide who may forward each class in encrypted form.
     let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
 
     let audit = ReleaseAudit {
@@ -57,7 +64,7 @@ pub(super) fn build_decision_table(
         detectors: DETECTORS_VERSION.to_owned(),
     };
 
-    // Refuse a plan now if its record could not be logged later.
+    // Fail now, before anything is shared, if the table could not be logged later.
     audit.check().map_err(PlanError::TooLarge)?;
     audit.to_bytes().map_err(PlanError::TooLarge)?;
     Ok(audit)

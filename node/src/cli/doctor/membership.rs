@@ -16,8 +16,12 @@ use rustls::pki_types::CertificateDer;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
 
-/// Checks the consortium id and the roster on disk, and then this hub's place in that roster.
+/// Checks, for `cresset doctor`, whether this hub is a working member of its consortium. Reads the roster, the
+/// member list signed by the consortium's officers, from disk, so the hub need not run. `networks` names the
+/// networks that the hub is attached to. Returns the results so far if a missing prerequisite makes further checks
+/// impossible.
 pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
+    // The consortium's id is the trust anchor against which rosters are verified.
     let Ok(consortium) = data_dir.load_consortium_id() else {
         return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")];
     };
@@ -32,6 +36,8 @@ pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<F
             return findings;
         }
     };
+
+    // A conflict between rosters is a failure, but the remaining checks can still run.
     if chain.is_disputed() {
         let problem = "two conflicting rosters have the same version and a quorum's signatures";
         let remedy = "tell the officers: they must sign a resolution that names both";

@@ -33,12 +33,14 @@ pub(crate) struct EnrolFinishArguments {
     desk: Option<String>,
 }
 
-/// Installs the welcome bundle (roster and certificate), from a file or from the issuing service.
+/// Runs `cresset enrol finish`, the last step of joining a consortium. Installs the welcome bundle, which holds the
+/// hub's certificate and the signed member list (roster). The bundle comes from a file, or is fetched from the
+/// certificate authority's online service (the desk). Works whether or not the hub is running.
 pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
     let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
     require_consortium(&data_dir)?;
 
-    // Fetching needs the keys. They are kept, so that the token is opened only once.
+    // Fetching needs the hub's keys. Keep them, so that the key device is opened only once.
     let (bundle, keys) = match &arguments.welcome {
         Some(path) => (read_welcome_file(path)?, None),
         None => {
@@ -49,7 +51,8 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
         }
     };
 
-    // A running hub would not notice a roster that is only written to its files.
+    // A running hub would not notice a roster that is only written to its files, so try handing it the bundle.
+    // If it answers at all, its success or error is final.
     let hub = ControlClient::new(&config.api.socket);
     match hub.upload::<WelcomeReport>("/v1/welcome", QueryStringBuilder::default(), bundle.clone()) {
         Err(ClientError::Unreachable { .. }) => {}

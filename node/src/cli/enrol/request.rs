@@ -82,43 +82,53 @@ struct EnrolRequestReport {
     recovery_key_fingerprint: String,
 }
 
-/// Creates the hub's keys and its recovery file, and writes the enrolment request for the consortium's officers.
+/// Runs `cresset enrol request`, the first step of joining a consortium. Creates the hub's keys and writes two
+/// files: the signed application for the consortium's officers, and a recovery file, which the operator keeps
+/// offline to rebuild the hub after losing its disk. The command may be repeated.
 pub(super) fn create_keys_and_enrolment_request(
     config: &Config,
     arguments: &EnrolRequestArguments,
     output: Output,
 ) -> NodeCommandResult {
     let now = system_clock()();
+
+    // With `--consortium`, set up the data directory here. Otherwise `cresset init` must have done so.
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::parse_consortium_id(text)?)?;
     }
     let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
     let consortium = require_consortium(&data_dir)?;
 
-    // Validate all arguments before creating any key.
+    // Validate all arguments before creating any key. The domain must be usable in the name of the hub's first log.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let jurisdiction = parse_country(jurisdiction)?;
     let country = parse_country(&arguments.country)?;
+
+    // The request refers to the document in which the Member State designates this hub.
     let designation = designation_evidence(&files::read_file_or_stdin(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
     let roster = read_founding_roster(arguments, &consortium, now)?;
 
+    // Open the key device (token). `is_in_file` says whether the chosen recovery key is in the file at hand.
     let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
     let (recovery_key, is_in_file) =
         recovery_key::choose_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
 
-    // Sign the request. If the given roster does not list the hub yet, check the request against it.
+    // Sign the request.
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
     let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
     let (request, checked) = requests::build_enrolment_request(&data_dir, &*keys, params, now)?;
+
+    // If a member list (roster) was given and lacks this hub, check now that the request would fit into it.
     if let Some(roster) = roster
         && roster.hub(&checked.body().hub).is_none()
     {
         checked.check_against(&roster).map_err(EnrolError::from)?;
     }
 
-    // A repeated request may keep a recovery key whose file is already offline, and cannot be updated.
+    // Add the hub's keys and identity to the recovery file. Skip this if a repeated request keeps a key whose file
+    // is already offline.
     if is_in_file {
         complete_recovery_file(&data_dir, &*keys, &arguments.recovery_key_out)?;
         data_dir.set_requested_recovery_key(&checked.body().recovery_key)?;

@@ -30,15 +30,17 @@ use crate::storage::{self, CONSOLE, NATIONAL, StorageError};
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
 
-/// Serves HTTPS from a read-only view of the hub's database, until a signal arrives.
+/// Runs an additional process that serves the hub's HTTPS API from a read-only view of its PostgreSQL database.
+/// Only the main process, the writer, may change data. `role` tells monitoring what this process is doing.
 ///
-/// Returns the configuration to start with again, or `None` to exit.
+/// Runs until a signal arrives. Returns the configuration to start with again, or `None` to exit.
 pub(super) async fn serve_replica_until_signal(
     config: &Config,
     keys: Arc<dyn KeyStore>,
     role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
 ) -> Result<Option<Config>, NodeError> {
+    // Such a process is pointless without a shared database and an address to listen on.
     let postgres = storage::postgres_if_selected(&config.hub)?.ok_or(StorageError::NoGateway)?;
     if config.national.listen.is_none() {
         return Err(StorageError::NoGateway.into());
@@ -51,7 +53,7 @@ pub(super) async fn serve_replica_until_signal(
         next = signals.wait_for_stop_or_reload(config, "localhost") => return Ok(next),
     };
 
-    // Bind both listeners before either serves a request.
+    // Bind both listeners, for the API and the web console, before either serves a request.
     let hub = view.features.context.hub.clone();
     let domain = hub.domain().unwrap_or_default();
     let folder = view.https_certificate_directory(config);
@@ -69,7 +71,8 @@ pub(super) async fn serve_replica_until_signal(
         listener.serve(Router::new().fallback(dispatch_to_current_router).with_state(current), handle.clone()),
     );
 
-    // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
+    // Only the writer handles sessions and operator actions, so forward all console requests to it.
+    // A plain-HTTP console is local, and is not forwarded.
     if let Some(console) = console
         && !config.console.is_plain_http()
     {
@@ -77,7 +80,8 @@ pub(super) async fn serve_replica_until_signal(
         servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
     }
 
-    // Serve until a signal arrives or a server fails.
+    // Serve until a signal arrives or a server fails. Meanwhile the refresh loop, which never returns,
+    // keeps the view up to date.
     notify_systemd("READY=1");
     let next = tokio::select! {
         next = signals.wait_for_stop_or_reload(config, &domain) => Ok(next),

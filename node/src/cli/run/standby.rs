@@ -33,18 +33,21 @@ pub(super) enum StandbyCause {
     LostLease,
 }
 
-/// Waits until this process holds the lease, which makes it the only one that may write to PostgreSQL, and returns
-/// the back end. Until then it is a standby, and tries again periodically. An embedded store needs no lease.
+/// Waits until this process may write to the database, and returns the opened storage. For failover, several
+/// processes can share one PostgreSQL database: the one that holds the lease is the writer, and the others are
+/// standbys that try for it every second. `role` tells monitoring which we are. Fails on errors that waiting will
+/// not cure.
 pub(super) async fn wait_for_lease(
     config: &HubConfig,
     control: &UnixListener,
     role: &watch::Sender<ProcessRole>,
     cause: StandbyCause,
 ) -> Result<StorageBackend, NodeError> {
+    // An embedded database is not shared, and needs no lease.
     let Some(postgres) = storage::postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
 
-    // While this process is a standby, it answers control requests with an error. That ends when this function
-    // returns.
+    // Prepare a server that answers operators' commands with a "standby" error. It is started only if we have
+    // to wait, and the guard stops it when this function returns.
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
     let mut refusal_server = Some(refuse_requests(control, role.subscribe(), stop)?);
@@ -53,6 +56,7 @@ pub(super) async fn wait_for_lease(
     let mut is_verified = cause == StandbyCause::LostLease;
     let mut last_logged = None;
     loop {
+        // The database client blocks, so make each attempt on another thread.
         let attempt = {
             let postgres = postgres.clone();
             let config = config.clone();
@@ -71,9 +75,12 @@ pub(super) async fn wait_for_lease(
             Err(error) if error.is_transient() => Some(error.problem()),
             Err(error) => return Err(error.into()),
         };
+
+        // Finding the lease taken proves that we can reach the database.
         is_verified |= fault.is_none();
 
-        // Log only changes of state, not every attempt.
+        // Log only changes of state, not every attempt. If another process is the writer, this also marks
+        // our local journal of operators' actions as outdated.
         if last_logged.as_ref() != Some(&fault) {
             log_standby_and_invalidate_journal(config, fault.as_ref());
             last_logged = Some(fault.clone());
