@@ -9,7 +9,7 @@ use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
-use cresset_gateway::{Caller, HttpError, read_as_caller};
+use cresset_gateway::{Caller, HttpError};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
@@ -169,7 +169,7 @@ async fn read_as_caller<T: Send + 'static>(
 ) -> Result<T, HttpError> {
     let started = Instant::now();
     let attachments = routes.attachments.clone();
-    let found = read_as_caller(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| {
+    let found = cresset_gateway::read_as_caller(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| {
         work(&attachments, &reader.with_red())
     })
     .await;
