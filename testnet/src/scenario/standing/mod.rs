@@ -103,8 +103,8 @@ struct TestSuspension {
 
 impl MembershipScenario<'_, '_> {
     /// Checks that restarting does not get a hub out of a suspension. Suspends the first hub, which must get only
-    /// limited connections even after a restart, and must never be able to read what was published meanwhile. Adds
-    /// how soon its peers disconnected to `disconnect_times`.
+    /// limited connections even after a restart, and must still lack what was published meanwhile once it is
+    /// reinstated. Adds how soon its peers disconnected to `disconnect_times`.
     fn check_suspension_survives_restart(
         &mut self,
         story: &StepReporter,

@@ -52,7 +52,7 @@ impl Schema for CsafFormat {
             [.., last] if PRODUCT_KEYS.contains(last) => name,
             [.., last] if FIXED_KEYS.contains(last) => fixed,
 
-            // An unknown field could contain anything, so any redaction removes it.
+            // An unknown field could contain anything, so it stays within the hub's own organisation.
             _ => FieldRoles::NONE,
         }
     }

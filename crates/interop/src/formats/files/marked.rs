@@ -88,7 +88,8 @@ impl MarkedFile {
     /// Appends each part's result to `self.stated`, and merges what concerns the whole file into `self.container`.
     fn resolve_rule_part_handling(&mut self, text: &str) {
         let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
-        // `inherited` gathers restrictions from comments. One at the end of the file applies to all rules.
+        // `inherited` gathers restrictions from comments. One at the end of the file applies to all rules without a
+        // label of their own.
         let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 

@@ -50,7 +50,7 @@ pub(super) fn read_member_labels(
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
     let mut labels = match (model, &member.kind) {
-        // A tag is exactly as restricted as the element that it is attached to.
+        // A tag starts with the labels of the element that it is attached to.
         (MispModel::Tag, _) => parent.labels.clone(),
         (_, Kind::Object(_)) => labels::read_element_labels(member, place, parent.labels, warnings)?,
         _ => {

@@ -317,7 +317,7 @@ impl<'v> RestrictionPass<'v> {
 
         self.answered.insert(id);
         match verdict {
-            // The reviewer has said which level the hint means.
+            // The reviewer has named a level, which can only raise the limit.
             SignVerdict::Label(tlp) => {
                 limit.tlp = limit.tlp.max(*tlp);
                 // Assigning a label does not dismiss a named victim.

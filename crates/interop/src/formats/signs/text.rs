@@ -219,7 +219,8 @@ fn read_hint(
         }
         HintKeyword::Victim => read_victim_mention(text, range),
 
-        // "Do not share" or "confidential", unless it is quoted from an attacker's bait, such as a phishing mail.
+        // "Do not share" or "confidential", unless it is quoted from an attacker's bait, such as a phishing mail. A
+        // stamp at the level of TLP:RED counts even there.
         HintKeyword::Request(_) | HintKeyword::Stamp(_) | HintKeyword::WeakStamp(_) => {
             read_stamp_outside_lure(text, term, range, options)?
         }

@@ -139,8 +139,8 @@ impl InheritanceGraph {
         // Each reference becomes an edge, unless the object refers to itself.
         for (to, link) in links.filter(|(to, _)| *to != current_index) {
             // An unrestricted reference can "vouch" for its target by showing that it may be known, so the target
-            // does not inherit from other references. Being listed in a report does not show that, since a report lists
-            // everything in its bundle. Nor does an unlabelled object show it, except for its creator.
+            // does not inherit from other references. Being listed in a report does not show that, since a report may
+            // list everything in its bundle. Nor does an unlabelled object show it, except for its creator.
             let vouches = link.relation == ReferenceKind::Creator
                 || (node.has_own_label && link.relation != ReferenceKind::Member);
             let StixReference { relation, restriction, .. } = *link;

@@ -140,9 +140,8 @@ fn validate_and_repair_objects(
 }
 
 impl ValidationResults {
-    /// Records that the invalid STIX object at `position` is to be skipped, so that the rest of its file can still
-    /// be published. Fails, which rejects the whole file, if too many objects are invalid or this one cannot be
-    /// skipped safely.
+    /// Records that the invalid STIX object at `position` is to be skipped, so that the rest of its file can still be
+    /// published. Fails, which rejects the whole file, if too many objects are invalid or this one is a JSON array.
     fn add_invalid(
         &mut self,
         position: usize,

@@ -271,9 +271,9 @@ impl StixSplitRule<'_, '_> {
     }
 
     /// Decides whether a value inside the STIX object at `position` becomes a unit, a part that can be withheld
-    /// without the rest of the object. That is so for labels, for granular markings (STIX's way to restrict single
-    /// properties) and the properties that they select, and for optional references. Returns `None` for any other
-    /// value.
+    /// without the rest of the object. That is so for labels (except a creator's), for granular markings (STIX's way
+    /// to restrict single properties) and the properties that they select, and for optional references whose target
+    /// may be hidden. Returns `None` for any other value.
     fn property_unit_spec(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let facts = self.objects.get(position)?;
         let granular = facts.granular_marking_at(path_in_object);

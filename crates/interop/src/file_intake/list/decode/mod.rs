@@ -326,9 +326,9 @@ impl Decoder {
         Ok(document)
     }
 
-    /// Decodes one MIME part of a mail that is being imported as a list of indicators. An attachment becomes a
-    /// child of `document`, visible text is appended to `body`, and other text becomes the document's metadata. If
-    /// the part cannot be read, the import goes on, but the list is held: it waits for a person to review it.
+    /// Decodes one MIME part of a mail that is being imported as a list of indicators. An attachment becomes a child
+    /// of `document`, visible text is appended to `body`, and other text becomes the document's metadata. If the part
+    /// cannot be read, decoding goes on, and a reason to hold the list for review is recorded.
     fn decode_mail_part(
         &mut self,
         name: &str,

@@ -32,9 +32,9 @@ pub(super) fn check_string_declarations(strings: &[VariableDeclaration], source:
     })
 }
 
-/// Checks that the strings which a YARA rule declares, such as `$a = "evil"`, match those that its `condition`
-/// uses. Like the scanners, it refuses a string that is undefined, defined twice or never used. `start` is the
-/// rule's offset in the file, for error messages.
+/// Checks that the strings which a YARA rule declares, such as `$a = "evil"`, match those that its `condition` uses.
+/// Like the scanners, it refuses a string that is undefined, defined twice or unused (unless its name begins with
+/// `_`). `start` is the rule's offset in the file, for error messages.
 pub(super) fn check_references(
     strings: &[VariableDeclaration],
     start: usize,

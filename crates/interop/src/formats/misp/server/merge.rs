@@ -247,7 +247,8 @@ impl EventMerger {
         let ElementVersions { new, shown, .. } = versions;
         let change = new.get(key);
 
-        // A MISP server sends complete elements but omits empty lists. So a list that it did not send is dropped.
+        // A MISP server sends complete elements but omits empty lists. So a list of child elements that it did not
+        // send is dropped, as are omitted tags and sharing groups if the update is newer.
         let is_omitted_by_server = shown.is_to_server && change.is_none();
         if is_omitted_by_server && Self::is_removed_by_omission(key, is_updated) {
             return;

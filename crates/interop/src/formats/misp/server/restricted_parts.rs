@@ -10,10 +10,10 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::units::Units;
 
-/// Makes the marking (handling rules) of each MISP element as strict as that of its title, comments and tags, and
-/// returns the event's. The hub can restrict a comment by itself, but a MISP server forwards it with its attribute.
-/// `container` is the event's marking so far. `elements` (attributes and objects), `others` (reports, notes and the
-/// like) and `without_uuid` (shared by all elements without one) are updated in place.
+/// Tightens the marking (handling rules) of each MISP element with the audience limits of its title, comments and
+/// tags, and returns the event's. The hub can restrict a comment by itself, but a MISP server forwards it with its
+/// attribute. `container` is the event's marking so far. `elements` (attributes and objects), `others` (reports,
+/// notes and the like) and `without_uuid` (shared by all elements without one) are updated in place.
 pub(super) fn tighten_markings_from_parts(
     units: &Units,
     container: &Marking,

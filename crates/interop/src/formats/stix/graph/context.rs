@@ -122,7 +122,7 @@ impl<'g> MarkingContext<'g> {
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
 
         // The document may have its own version of this object. Stricter markings of single properties carry over to
-        // that version, unless it is newer.
+        // that version, unless it is newer, or the stored one has another owner or its marking is ignored.
         let is_version = self.own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && self.own.versions(&node.uuid).all(|version| version.modified > node.modified);
         if is_version && !is_superseded && !node.is_definition() && !is_foreign && !ignored.marking {

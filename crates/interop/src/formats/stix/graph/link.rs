@@ -167,8 +167,8 @@ impl Node {
 
     /// Lists the index keys (links) under which to find stored STIX objects whose handling rules may depend on this
     /// one. If an object becomes TLP:RED, for example, a relationship that names it must follow. `Names` finds what
-    /// refers to an id, and `Has` finds the object with that id. Referring objects are omitted if
-    /// `is_marking_known`, that is, if the hub already has this object under the same rules.
+    /// refers to an id, and `Has` finds the object with that id. Unless this is a marking definition, referring
+    /// objects are omitted if `is_marking_known`, that is, if the hub already has this object under the same rules.
     pub fn dependents(&self, is_marking_known: bool) -> Vec<Link> {
         // A marking definition affects everything that uses it.
         if self.is_definition() {

@@ -97,7 +97,8 @@ impl NewAnnotation {
     ) -> Result<Self, AnnotationError> {
         require_field(input, required_content_key(kind))?;
 
-        // Annotations are stored without tags, so refuse one whose tag, such as `tlp:red`, restricts it.
+        // Annotations are stored without tags, so refuse one whose tag, such as `tlp:red`, is stricter than
+        // TLP:GREEN.
         reject_restricting_tags(input, None)?;
         let uuid = read_uuid_or_fallback(input, fallback_uuid)?;
 
