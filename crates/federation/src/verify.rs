@@ -141,8 +141,8 @@ pub fn verify(file: impl Read, key: &ReceiverKeyPair, context: &ImportContext<'_
     verify_plaintext(DecryptingReader::open(file, key)?, &key.receiver, context)
 }
 
-/// Verifies a decrypted transfer file, in which a hub of another consortium sends us objects and withdrawals.
-/// Everything in it must be proven to be in the sender's signed, append-only log. Returns the content, with the
+/// Verifies a decrypted transfer file, in which a hub of another consortium sends us objects and withdrawals. Its
+/// manifest and objects must be proven against the sender's signed, append-only log. Returns the content, with the
 /// updated knowledge of the partner for the caller to store, but nothing unless the whole file is valid.
 pub fn verify_plaintext(
     plaintext: impl Read,
@@ -168,7 +168,7 @@ pub fn verify_plaintext(
     let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &checkpoints)?;
     check_sender_and_receiver(sender, &share, receiver, &chain, context.partner)?;
 
-    // Detect a rewritten log: each checkpoint must agree with the one from earlier files.
+    // Detect a rewritten log: compare each checkpoint with the known one, if the file proves a root at that size.
     let heads = advance_heads(context.heads, &proofs, &checkpoints)?;
 
     // Read and verify the objects, in the order in which the log records list them.

@@ -173,7 +173,7 @@ impl Carrier {
         from: HubId,
         to: HubId,
     ) -> Result<(Stream, [OwnedSemaphorePermit; 3]), RequestRejection> {
-        // Only a hub that the member list names as a carrier may relay.
+        // Only an active hub in the EU or EEA that the member list names as a carrier may relay.
         if !self.has_carrier_role() || from == to {
             return Err(RequestRejection::Invalid);
         }

@@ -372,7 +372,6 @@ impl SwarmTask {
             return;
         };
 
-        // Describe the hub by its best connection.
         let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
         let peer = Peer { hub, peer: best.peer, limited, roster_version };
         self.peers.update_details(hub, |details| {

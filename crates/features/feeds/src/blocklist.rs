@@ -110,7 +110,7 @@ fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> 
         return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
     }
 
-    // An omitted parameter excludes nothing: allow up to the strictest label (TLP:RED), any score and any age.
+    // Omitting `tlp`, `min_score` or `last` adds no filter. The caller's access rights still apply.
     let tlp = parse_intake_options(params.tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let min_score = match &params.min_score {
         Some(text) => detection::parse_min_score(text).map_err(HttpError::bad_request)?,

@@ -77,7 +77,6 @@ fn format_status(lake: &LakeStatus) -> String {
         LakeContent::Log => "this hub's log".to_owned(),
     };
 
-    // Two columns: a caption and its value.
     let mut table = Table::new(2);
     table.add_row(["holds", &content]);
     table.add_row(["state", &target::format_connector_health(&lake.target)]);

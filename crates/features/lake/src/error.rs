@@ -81,7 +81,6 @@ impl Diagnostic for LakeError {
                 Problem::hinted("the export was interrupted", "export again; it continues where it stopped")
             }
 
-            // These need no more than their own message.
             Self::Setting(..) | Self::Secret(..) | Self::Parquet(..) => Problem::new(self),
         }
     }

@@ -106,7 +106,6 @@ fn collect_sections(
     let opener = entries.opener;
     let selection = &period.selection;
 
-    // Open alerts come first.
     let warnings = list_warnings(entries, alerts)?;
 
     // Then patterns across objects: topics and values that several countries report, exploited vulnerabilities, and

@@ -49,7 +49,7 @@ pub(crate) fn list_warnings(
 }
 
 /// Adds the alert in `opened` to the warnings section of the situation report, or only counts it if the section is
-/// full. Either way, the report's sharing label is raised to cover the alert. Does nothing if the object is no
+/// full. An alert that is only counted still raises the report's sharing label. Does nothing if the object is no
 /// alert.
 fn add_warning(
     entries: &mut EntryCollector<'_>,

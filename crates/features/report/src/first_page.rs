@@ -28,9 +28,9 @@ pub(crate) struct FirstPage {
 }
 
 /// Builds the "who is affected" part of the situation report: the sectors that it names, and how many constituents
-/// (the organisations that this hub serves) are concerned. Call it after all other sections, whose `entries` it
-/// sums up. `counts` are those of `period`. `is_partial` says that not all objects were compared with the
-/// constituents' assets, such as their networks.
+/// (the organisations that this hub serves) are concerned. Call it after the sections whose `entries` it sums up.
+/// `counts` are those of `period`. `is_partial` says that not all objects were compared with the constituents'
+/// assets, such as their networks.
 pub(crate) fn summarise_affected_sectors_and_constituents(
     entries: &mut EntryCollector<'_>,
     counts: &[DailyCount],

@@ -152,7 +152,6 @@ impl ReportService {
             now,
         };
 
-        // Build the report, and give it the web console's address for its links.
         let mut composed = compose_report(&opener, &self.alerts, scope)?;
         composed.report.console = self.console.get().cloned();
         Ok(composed)
@@ -173,8 +172,9 @@ impl ReportService {
             None => None,
         };
 
-        // An edit must concern an entry that `principal` gets in the report. `basis` is what they see of it, and `pins`
-        // are the pinned entries that they see. Undoing an edit needs no such check.
+        // An edit must concern an entry that `principal` gets in the report. `basis` is what they see of it, and
+        // `pins` are the pinned entries that they see. An edit that neither pins, drops nor adds a comment skips
+        // this check.
         let (basis, pins) = match &entry {
             Some(entry) if !entry.is_removal_only() => {
                 self.find_entry_basis_and_pins(principal, &request, entry).await?

@@ -128,7 +128,6 @@ fn push_value_fields<'f>(
         Observable::FileName(_) => fields.push(("file.name", json!(text))),
         Observable::AutonomousSystem(number) => fields.push(("as.number", json!(number))),
 
-        // Other kinds of value get no field of their own.
         _ => {}
     }
 }

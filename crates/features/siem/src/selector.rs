@@ -139,7 +139,7 @@ impl IndicatorSelector<'_> {
         let values = self.list_values(authorised, decisions.iter().map(|(indicator, _)| indicator));
         let view = self.digest_view(authorised, &values);
 
-        // Give each value a slot. One that the SIEM already has is sent again only when the periodic refresh is
+        // Give each value a slot. One that the SIEM is known to have is sent again only when the periodic refresh is
         // due.
         let delivered = self.find_delivered_slots(authorised, &values, &selected, before)?;
         let is_refresh = before.refresh.is_some_and(|time| time <= now);

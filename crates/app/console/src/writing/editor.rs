@@ -120,7 +120,6 @@ fn draft_event(
     Some(match stored {
         Some(stored) => draft_correction(stored, &header, rows, pasted, now),
 
-        // The field `to` names the recipients.
         None => draft_first_version(header, &form.get_all("to"), pasted, now),
     })
 }

@@ -110,9 +110,9 @@ impl ContributionService {
         self.find_objects_replaced_by(accounts, &summary, &native)
     }
 
-    /// Lists the stored objects that publishing a contribution would overwrite, so that an operator sees this
-    /// before approving it. A contribution is a document (`native`) from an account that may not publish directly.
-    /// Each result has its owner's name, and is `foreign` if it belongs to someone other than the contributor.
+    /// Lists the stored objects that publishing a contribution would overwrite, so that an operator sees this before
+    /// approving it. A contribution is a document (`native`) from an account that may not publish directly. Each
+    /// result has its owner's name, and is `foreign` if the contributor may not change it.
     fn find_objects_replaced_by(
         &self,
         accounts: &Accounts,

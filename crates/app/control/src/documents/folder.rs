@@ -49,7 +49,6 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
         for entry in fs::read_dir(&folder).map_err(read_error)? {
             let entry = entry.map_err(read_error)?;
 
-            // A name that is to be skipped yields `None`.
             let Some(name) = normalise_file_name(&entry) else { continue };
 
             // Links to folders are not followed: they can form a loop.

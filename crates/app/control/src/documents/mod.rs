@@ -308,9 +308,8 @@ fn build_import_options<'a>(options: &'a FileOptions, path: &'a Path) -> FileImp
     FileImportOptions { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
 }
 
-/// Validates one file in the same way as the hub will, so that `cresset publish` can report a bad file before
-/// sending anything. Returns the document with its size and the number of objects, such as events, that it
-/// contains.
+/// Checks one file's format, so that `cresset publish` can report a bad file before sending anything. Returns the
+/// document with its size and the number of objects, such as events, that it contains.
 fn validate_document(path: &Path, (imported, layout): DocumentWithLayout<'_>) -> Result<ValidatedFile, IntakeError> {
     let media_type = imported.stated_media_type();
     let format = imported.format;

@@ -153,7 +153,6 @@ impl AuditExportService {
             self.add_readme(&mut bundle, &request, &export, scope.created, signed, confirmation.as_ref())?;
         }
 
-        // Close the bundle, and count its files and log entries (leaves).
         let manifest = bundle.finish()?;
         let files = manifest.files.len() as u64;
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();

@@ -77,7 +77,6 @@ async fn handle_leave(
     let reason = validate_operator_reason(request.reason)?;
     let holds = control.validate_legal_holds(request.holds)?;
 
-    // Record who decided, when and why.
     let order = OperatorDecision { uid, at: control.log.now(), reason };
     control.begin_leaving(order, holds)?;
     Ok(Json(control.report_progress().await?))
@@ -139,7 +138,6 @@ impl DepartureService {
             run_blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
                 .await?;
 
-        // Name each hub by its domain, or by its id if the member list lacks it.
         let roster = self.log.membership.snapshot().roster.clone();
         let mut objects = Vec::new();
         for (id, count) in &held.objects {

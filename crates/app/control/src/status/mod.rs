@@ -305,7 +305,6 @@ impl StatusService {
         operator_warnings.extend(self.block_lists.warnings());
         operator_warnings.extend(self.reviews.review_warning());
 
-        // Slot them in among the general warnings.
         self.collect_warnings(now, Some(operator_warnings))
     }
 

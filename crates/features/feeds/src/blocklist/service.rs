@@ -102,7 +102,6 @@ impl BlockLists {
         let now = self.now();
         check_view_covers(view, filter.earliest_time(now))?;
 
-        // Take the common list from the cache, or merge it now.
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
         let mut grouper = shared_reader.source_grouper();
         let merge = || MergedBlockList::new(view.parts.values(), filter, &guard, &mut grouper, now);

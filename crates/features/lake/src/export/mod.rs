@@ -118,7 +118,6 @@ impl LakeExporter<'_> {
         let update = LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint };
         update.rescan_and_rewrite_parts(&mut state, changed, head)?;
 
-        // Remember how far we got, for the next update.
         let summary = state.summary();
         cache.0 = Some((state, checkpoint));
         Ok(summary)

@@ -70,7 +70,8 @@ fn parse_new_event(
     spare_uuid: ObjectUuid,
     now: UnixSeconds,
 ) -> Result<Contribution> {
-    // Only an organisation's account may name another creator. For all others, their own organisation is filled in.
+    // Only an account of the kind `Organisation` may name another creator. For all others, their own organisation
+    // overwrites it.
     let organisation = account_organisation(reader.account);
     let creator = match reader.account.kind {
         ClientKind::Organisation => Creator::IfUnnamed(&organisation),

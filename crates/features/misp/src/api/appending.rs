@@ -16,8 +16,8 @@ pub(super) struct AppendedElements {
 
 /// Adds elements (such as attributes) to the draft of a MISP event without rewriting the whole event, which matters
 /// when a script adds thousands one by one. `duplicate` has search terms that would reveal an element as already
-/// present. This is a fast path. If it does not apply, it changes nothing and returns `None`: the caller then
-/// merges the addition into the whole event, which also produces every refusal.
+/// present. This is a fast path. If it does not apply, it changes nothing and returns `None`: the caller then merges
+/// the addition into the whole event, which refuses it if it is invalid.
 pub(super) fn append_as_patch(
     reader: &EventReader<'_>,
     name: EventName,
@@ -55,7 +55,7 @@ pub(super) fn append_as_patch(
         since: now,
         state: ContributionStatus::Draft,
         // Authors are the accounts that see the whole draft. As after a full merge, the others lose that right,
-        // because a new attribute has handling rules that differ from its event's.
+        // because a new attribute is marked with a role, unlike its event.
         authors: Some(if saw_all { vec![account] } else { Vec::new() }),
         source_version: None,
         ..entry.contribution

@@ -519,7 +519,6 @@ fn write_stix(
     shared: &mut SharedStixObjects,
     out: &mut dyn Write,
 ) -> Result<()> {
-    // Put a comma before every object but the first.
     let mut separator = "";
     let mut write = |object: &Value| {
         write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(response_write_error)

@@ -116,8 +116,8 @@ fn role_to_json(account: &Account) -> Value {
         (false, false) => "Reader",
     };
 
-    // MISP has finer permissions than the hub, so most follow from the right to write. Everybody may use the API
-    // (`perm_auth`) and report sightings; nobody may administer.
+    // MISP has finer permissions than the hub, so most follow from the right to write. The role ignores the key's
+    // scope, which may allow less.
     json!({
         "id": "1",
         "name": name,

@@ -115,7 +115,6 @@ impl MispConnector {
                 (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
             }
 
-            // The state could not be loaded, so nothing was processed.
             Err(fault) => (Vec::new(), 0, Some(fault.into())),
         };
 

@@ -62,9 +62,9 @@ fn record_pending(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailabil
     Ok(())
 }
 
-/// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome in
-/// `state`. An event that is gone for good is deleted there. One that may be allowed again is only emptied, because
-/// MISP never accepts a deleted event a second time. Stops after repeated failures.
+/// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome in `state`.
+/// An event that is gone for good is deleted there, if this hub created that copy. One that may be allowed again is
+/// only emptied, because MISP never accepts a deleted event a second time. Stops after repeated failures.
 pub(super) async fn retract_events(
     connector: &MispConnector,
     server: &MispServerClient,

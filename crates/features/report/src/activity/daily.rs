@@ -56,7 +56,6 @@ impl Tally for DailyTally {
         // Take the checkpoint out until the update succeeds, so that a failure forces a full reread.
         let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
 
-        // Only the last `HISTORY_DAYS` days are counted.
         let first_day = (context.hub.now().0 / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS);
         let since = UnixSeconds(first_day * SECONDS_PER_DAY);
         let formats = context.access.formats();

@@ -253,7 +253,7 @@ impl Poller {
 
         // Keep the cursor, with its unpublished pages, only if it is safe to repeat the failed request.
         let can_resume = match cause {
-            // The server has not processed the request at all.
+            // The server has asked us to repeat the request later.
             PollErrorKind::Throttled => true,
             // After a long outage, a token may point to another place in a collection that has changed.
             PollErrorKind::Unavailable | PollErrorKind::Rejected => {

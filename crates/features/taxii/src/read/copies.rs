@@ -155,8 +155,8 @@ impl<'a> StixReadSession<'a> {
     /// Decides whether to serve the STIX object at `position` of `document`, the content of the stored bundle
     /// `holder`. The same id may also be in `others`, as when two reports describe one malware, and the client
     /// should get each version only once. This copy is served if the client has asked for its version, and no other
-    /// copy is newer or less restricted. Only the owner's copies count, so nobody can hide an object by publishing
-    /// its id.
+    /// copy of that version is later without a stricter TLP, or identical with a wider one. Only copies from those
+    /// who may change the object count, so nobody can hide an object by publishing its id.
     pub(super) fn should_serve_copy(
         &mut self,
         holder: &VisibleDocument,

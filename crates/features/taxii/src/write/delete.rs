@@ -246,8 +246,8 @@ impl TaxiiWriter {
         class: Class,
         reason: &str,
     ) -> Result<bool> {
-        // Find the ids and versions to remove from each document. Derived objects are generated when serving, so
-        // there is nothing stored to remove.
+        // Find the ids and versions to remove from each document. Derived objects, whose ids come from conversion,
+        // are left out.
         let mut affected = Vec::new();
         for document in documents {
             let selected =

@@ -170,7 +170,6 @@ impl SearchOutputOptions {
             headers.push((WITHHELD, "PAP".to_owned()));
         }
 
-        // Leave out any value that is not valid in a header.
         headers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
     }
 }
