@@ -40,7 +40,6 @@ impl AlertService {
                     self.changed.send_replace(());
                 }
 
-                // Nothing has changed.
                 Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot read new alerts; trying again");

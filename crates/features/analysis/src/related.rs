@@ -162,7 +162,6 @@ impl RelatedObject {
         Self {
             object,
 
-            // Round to three decimal places.
             score: (hit.score * 1_000.0).round() / 1_000.0,
             shared_values: values.len(),
             shared_names: names.len(),

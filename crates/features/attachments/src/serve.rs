@@ -130,13 +130,11 @@ impl AttachmentServer {
         // Let urgent traffic, such as alerts, go first.
         self.context.log.urgency.wait_for_urgent_work().await;
 
-        // Check permission, read from disk and log the fetch. The first `?` is for the task, the second for its
-        // result.
+        // Check permission, read from disk and log the fetch.
         let server = self.clone();
         let bytes =
             spawn_blocking(move || server.read_piece_and_log_fetch(hub, id, piece)).await.map_err(log_and_reject)??;
 
-        // Wait until the bandwidth limit allows these bytes.
         let wait = self.reserve_bandwidth(bytes.len())?;
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;

@@ -234,7 +234,6 @@ impl MatchingService {
 
             collector.add_unit(schema, &unit);
 
-            // The collector has reached its limit.
             if collector.result.is_cut {
                 break;
             }

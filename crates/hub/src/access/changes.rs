@@ -51,7 +51,6 @@ impl Reader<'_> {
         &self,
         cursor: Option<&str>,
     ) -> Result<Option<impl Iterator<Item = FeedItemResult>>, StoreError> {
-        // Continue from the client's bookmark, or start at the beginning if it has none.
         let catalog = &self.access.catalog;
         let start = match cursor {
             Some(text) => catalog.decode_cursor(text)?,
@@ -77,7 +76,6 @@ impl Reader<'_> {
             }
         };
 
-        // Each step of the iterator runs the closure once; its `Ok(None)` ends the iteration.
         Ok(Some(std::iter::from_fn(move || next_visible().transpose())))
     }
 

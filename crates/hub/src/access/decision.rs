@@ -435,7 +435,7 @@ impl AccessDecider<'_> {
             return None;
         }
 
-        // Ask for the permit that every reader needs. Here and below, `?` returns `None` if policy refuses.
+        // Ask for the permit that every reader needs.
         let client = &self.client;
         let input = self.build_input(class, surface, context);
         let mut obligations = self.evaluate_policy(&input)?;

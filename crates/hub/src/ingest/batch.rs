@@ -186,7 +186,8 @@ impl<'a> IngestBatch<'a> {
                 IngestOutcome::Postponed
             }
 
-            // It failed verification and is refused, but it still makes earlier versions outdated.
+            // It failed verification and is refused, but it can still make earlier versions outdated if its record
+            // can be parsed.
             DecryptionOutcome::Invalid(reason, opening) => {
                 self.hide_predecessors_of_unreadable(received, &opening)?;
                 // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
@@ -293,7 +294,6 @@ impl<'a> IngestBatch<'a> {
             self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND)?;
         }
 
-        // Update the progress counters.
         history::record_arrivals(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
         self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())

@@ -213,7 +213,6 @@ fn receive_stored(
         }
     }
 
-    // Process the remainder.
     receive_and_log_failures(ingest, batch)
 }
 

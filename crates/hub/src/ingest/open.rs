@@ -76,7 +76,7 @@ fn open_or_skip(
         return Ok(DecryptionOutcome::KeptFirst);
     }
 
-    // It also waits while our operator has blocked its sender.
+    // It also waits while our operator has blocked its sender, unless it is a key grant or a direct delivery.
     if blocked::must_wait(ingest, received) {
         return Ok(DecryptionOutcome::KeptFirst);
     }

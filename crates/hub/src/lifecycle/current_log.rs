@@ -46,7 +46,6 @@ pub async fn discover_from_peers(
             }
         }
 
-        // No connected peer could help. Wait, and ask again.
         tokio::time::sleep(LOOK_PERIOD).await;
     }
 }

@@ -115,7 +115,7 @@ fn extend_chain(
         match chain.accept(signed, now, &Verifier) {
             Ok(RosterAcceptance::Known) => {}
 
-            // A new version, signed by the officers or, in a rescue, by the root key and a majority of the hubs.
+            // A new version, or a known one that has gained a rescue proof from the hubs and the root key.
             Ok(RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster)) => {
                 log_authority_changes(&roster);
                 has_changed = true;

@@ -35,7 +35,8 @@ pub enum PolicyChangeOutcome<T> {
 
 /// Puts an operator's proposal in force as this hub's national policy, the rules that a country adds to the
 /// consortium's. Returns the new bundle (a versioned set of rules), or `SecondWord` with a deadline if another
-/// operator must confirm it first. On any error the current policy stays.
+/// operator must confirm it first. After an error the new policy is not in force. If it may have been logged
+/// anyway, releases are blocked.
 pub fn adopt_bundle(
     policy: &PolicyService,
     proposal: &NationalPolicyProposal,

@@ -94,7 +94,8 @@ impl SoftwareKeys {
     }
 
     /// Restores the key files of one folder from a backup (`snapshot`) into `directory`, and returns how many
-    /// changed. A different key under the same name is set aside first. `taken` is the time of the snapshot.
+    /// changed. A different key under the same name is set aside first, if its file can be read. `taken` is the
+    /// time of the snapshot.
     fn write_folder(
         snapshot: &KeySnapshot,
         folder: &str,

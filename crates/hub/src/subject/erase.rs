@@ -44,7 +44,8 @@ impl DataSubjectService {
     /// The value is personal data, such as an address. A request with a replacement is a correction. Suppressing a
     /// value keeps it from entering the hub again.
     pub fn erase(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
-        // Validate the whole request first. `rest` says what becomes of the remainder of each affected object.
+        // Validate the value, the reason and the object ids first. `rest` says what becomes of the remainder of
+        // each affected object.
         let needle = SubjectValueMatcher::new(&request.value)?;
         request.rest.check(&needle)?;
         check_reason(&request.reason, &needle)?;
@@ -124,8 +125,8 @@ impl DataSubjectService {
     /// Erases or corrects the value in one object. Own versions are withdrawn and destroyed, after the rest is
     /// republished if the request asks for that. Received copies are redacted or destroyed.
     ///
-    /// This serves a person's request about their data, which `needle` finds. Our own versions are signed as a
-    /// whole, so the value cannot be cut out of them. The result reports what was done, and any obstacle.
+    /// This serves a person's request about their data, which `needle` finds. The result reports what was done, and
+    /// any obstacle.
     fn erase_value_from_object(
         &self,
         uuid: &ObjectUuid,

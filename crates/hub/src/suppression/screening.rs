@@ -337,7 +337,8 @@ impl SuppressionScreener<'_> {
             hits.retain(|(_, hit)| !hit.is_observation());
         }
 
-        // It is refused whole if it has all the withdrawn content, unless all of that is still being served anyway.
+        // It is refused whole if it has all the withdrawn content and its details, unless all of that is still
+        // being served anyway.
         if screened.may_be_copy_of(withdrawn, &hits) {
             let details = screened.details.get_or_init(|| self.digest_details(screened.schema, screened.object));
             if self.is_unserved_copy(withdrawn, &screened.object.uuid, details)? {

@@ -205,7 +205,7 @@ fn record_delivery_outcome(
             cresset_tasks::block_in_place(|| outbox::complete_delivery(&sync.log, number, &queued))
         }
 
-        // Sending the same bytes again cannot succeed, so park the entry: keep it, but never retry it.
+        // Park the entry until the recipient reconnects: it may then have been upgraded, and accept it.
         Err(RequestError::Refused(refusal @ (RequestRejection::Invalid | RequestRejection::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");
             let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });

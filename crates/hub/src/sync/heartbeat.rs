@@ -118,8 +118,8 @@ impl HeartbeatWriter {
                 continue;
             }
 
-            // A second node may run with our keys by mistake. A random delay, chosen once for each write, keeps
-            // both from signing before either can learn of the other.
+            // A second node may run with our keys by mistake. A random delay, chosen once for each write, makes it
+            // unlikely that both sign before either can learn of the other.
             let now = Instant::now();
             let write_at = *next_write.get_or_insert_with(|| Instant::now() + random_fraction_of(SPREAD));
             if now < write_at {
@@ -169,7 +169,7 @@ impl HeartbeatWriter {
     /// read first. The caller then calls again.
     ///
     /// A tree head is a log's size and root hash. Once others have recorded it, its owner cannot rewrite that
-    /// history.
+    /// history unnoticed.
     fn write_heads_leaf(&self) -> Result<bool, HeartbeatError> {
         // Each HEADS leaf builds on the previous one, so wait until that has its place in the log.
         if self.sync.log.writer.status().heads_wait {

@@ -277,7 +277,7 @@ fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
 /// next attempt or gives up.
 ///
 /// A patch is a new version sent as a difference from an earlier one. Until it is expanded to the whole version,
-/// readers still get the earlier one, which its owner may have corrected or restricted since.
+/// readers may still get the earlier one, which its owner may have corrected or restricted since.
 fn handle_expansion_failure(
     sync: &Replicator,
     mut waiting: WaitingPatch,
@@ -305,7 +305,6 @@ fn handle_expansion_failure(
         return waiting.remove(&sync.store);
     }
 
-    // Otherwise store the error, with the time of the next attempt.
     waiting.failure = Some(failure_with_retry_time(error, seconds_waited(&waiting, now), now));
     waiting.save(&sync.store)
 }

@@ -125,7 +125,6 @@ impl Withdrawals {
             return self.postpone_withdrawal(new, &earlier, &excluded);
         }
 
-        // Withdraw, and only then clear the wait.
         self.withdraw_from_hubs(new, &earlier, &excluded)?;
         waiting.remove(&self.publisher)?;
         Ok(())

@@ -118,10 +118,10 @@ impl AlertService {
     }
 
     /// Turns an analyst's note on a shared object, or an addition to a joint case, into a document ready to
-    /// publish. A note can reveal what it talks about. So it inherits the marking (TLP label and handling rules) of
-    /// each object that it names, can go only to the hubs known to hold them all, and is withdrawn with any of
-    /// them. For example, a note on a TLP:AMBER event that two hubs have is at least AMBER, and reaches no third
-    /// hub.
+    /// publish. A note can reveal what it talks about. So it inherits at least the top-level marking (TLP label and
+    /// handling rules) of each object that it names, can go only to the hubs known to hold them all, and is
+    /// withdrawn with any of them. For example, a note on a TLP:AMBER event that two hubs have is at least AMBER,
+    /// and reaches no third hub.
     pub fn draft_note(&self, reader: &Reader<'_>, form: &NoteForm) -> Result<PublishDraft, AlertError> {
         let note = self.parse_note_form(reader, form)?;
 

@@ -80,7 +80,6 @@ impl ProfileEvidence {
         for indicator in matching.into_iter().filter(|indicator| indicator.to_detect) {
             let Some(value) = find_covering_value(subject, &indicator).cloned() else { continue };
 
-            // Record the report, with the totals of its sightings if it has any.
             let report = IndicatorReport::from_indicator(&indicator, reader.reported_at(handle)?);
             let summary = summaries.get(&indicator.uuid).copied().unwrap_or_default();
             self.add_report(object, report.with_sightings(summary));

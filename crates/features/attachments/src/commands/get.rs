@@ -132,7 +132,6 @@ fn fetch_and_wait(
         bar.set_position(status.bytes_here);
     }
 
-    // The fetch has ended, either with the content or with a failure.
     if status.state == ContentState::Here { Ok(status) } else { Err(fetch_failed_error(status)) }
 }
 

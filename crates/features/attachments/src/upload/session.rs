@@ -71,9 +71,9 @@ impl UploadSession {
         self.file.layout.bytes_before(self.chunks) + self.tail.bytes as u64
     }
 
-    /// Appends one request body to a resumable upload, and returns how the body ended. Whatever arrives is stored
-    /// durably, in encrypted chunks of a fixed size, even if the connection breaks. Only a body that exceeds the
-    /// announced file size is discarded entirely.
+    /// Appends one request body to a resumable upload, and returns how the body ended. What has arrived is kept
+    /// even if the connection breaks, unless storing it fails. A body that exceeds the announced file size is
+    /// discarded entirely.
     pub(super) async fn append(
         &mut self,
         body: AppendBody,

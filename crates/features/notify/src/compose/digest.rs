@@ -17,7 +17,8 @@ const FIXES_MAX: usize = 5;
 /// Undelivered digests for contact addresses expire, because some of the thousands of addresses are always invalid.
 const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
 
-/// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by id only.
+/// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by
+/// id and label, without content.
 ///
 /// A digest sums up the `objects` that concern the account `id`. A channel for that one account sends it to the
 /// channel's own recipients, and a channel for all accounts to the account's address. `None` drops the digest.

@@ -94,7 +94,7 @@ impl TransferReader<'_> {
             return Ok(Some(STRICTER));
         }
 
-        // Otherwise pass on the reason for which it was withdrawn here.
+        // Otherwise pass on the recorded reason, or infer one if there is none.
         self.withdrawal_class(record).map(Some)
     }
 

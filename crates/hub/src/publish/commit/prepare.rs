@@ -70,8 +70,8 @@ pub(in crate::publish) fn prepare_append<'a>(
     parameters: &PublishParameters,
     grants: KeyGrants<'_, 'a>,
 ) -> Result<PrepareOutcome, PublishError> {
-    // Refuse if the membership has changed since planning, the log is stuck, or the object has erased or withdrawn
-    // content.
+    // Refuse if releases are halted, the membership has changed since planning, the log is stuck, or the object has
+    // erased or withdrawn content.
     let snapshot = service.membership.snapshot();
     check_membership(service, &snapshot, planned)?;
     if writer == WriterState::Stuck {

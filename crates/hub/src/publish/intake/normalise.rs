@@ -88,9 +88,9 @@ pub(in crate::publish) struct ScreenedEdition {
     pub(in crate::publish) withdrawn: BTreeSet<ObjectUuid>,
 }
 
-/// Turns an imported list into an edition (one issue) of its feed, and gives it its UUIDs. Values that any hub has
-/// erased, such as personal data, are left out: refusing the whole list would stop the feed for good. Also returns
-/// the withdrawn objects because of which values were left out.
+/// Turns an imported list into an edition (one issue) of its feed, and gives it its UUIDs. Values that were erased
+/// here, or are known from another hub's withdrawal, are left out: refusing the whole list would stop the feed for
+/// good. Also returns the withdrawn objects because of which values were left out.
 pub(in crate::publish) fn screen_and_identify_edition(
     service: &Publisher,
     document: &[u8],
@@ -104,7 +104,6 @@ pub(in crate::publish) fn screen_and_identify_edition(
     let withdrawn = RefCell::new(BTreeSet::new());
     let failure = Cell::new(None);
     let is_erased = |text: &str| {
-        // Was the value erased at this hub?
         if !erased_values.is_empty() && erased_values.is_in_content(text) {
             return true;
         }

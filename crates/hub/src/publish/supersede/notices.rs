@@ -63,7 +63,8 @@ pub(crate) fn record_outdated_holders(
 
 /// Works out how a version about to be published displaces the earlier ones. A hub that has an old version but may
 /// not get this one needs a "superseded" notice, an empty version that ends the old one. And this hub may have to
-/// store the version even if it goes to nobody. Fails if it would change the marking of a stored version.
+/// store the version even if it goes to nobody. Fails if a stricter label on a stored version would pass for
+/// "nothing to release".
 pub(in crate::publish) fn plan_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
@@ -86,8 +87,8 @@ pub(in crate::publish) fn plan_supersession(
         ..SupersessionPlan::default()
     };
 
-    // A first version has nothing to displace. A repeated one can neither get a stricter label nor be newly opened
-    // to other hubs' queries (private matching).
+    // A first version has nothing to displace. A repeated one can neither be held back by a stricter label nor be
+    // newly opened to other hubs' queries (private matching).
     let Some(newest) = records.last() else { return Ok(supersession) };
     if newest.object.version == planned.plan.version {
         refuse_stricter_label(service, planned, &records)?;

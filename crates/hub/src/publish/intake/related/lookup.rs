@@ -241,7 +241,8 @@ impl<'s> StixLookup<'s> {
 
     /// Like [`Self::visit_linked_documents`], but walks the documents with a STIX id (`link`) separately for each
     /// variant, that is, each way in which it is marked. A visitor that stops early thus still meets the one
-    /// TLP:RED copy among thousands of TLP:GREEN ones. `visit` also receives the variant's number.
+    /// TLP:RED copy among thousands of TLP:GREEN ones. `visit` also receives the variant's number. With only one
+    /// variant, nothing is visited.
     pub(crate) fn visit_documents_by_variant(
         &mut self,
         link: Link,
