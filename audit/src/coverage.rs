@@ -46,7 +46,6 @@ pub(crate) fn check_coverage(
         }
     }
 
-    // Finally, report logs whose newest signature is too old.
     report_stale_logs(cx, replicas, replays, findings);
 }
 

@@ -25,7 +25,8 @@ pub(crate) fn check_and_record_fetches(
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
-            // Find the log and position of the release behind this download. The call reports any fault itself.
+            // Find the log and position of the closest release, which may not permit this download. The call reports
+            // any fault itself.
             let Some((release_log, release)) = check_fetch(replay, fetch, replays, &names, results) else { continue };
             results.journeys.add_step_for_leaf(&release_log, release, build_journey_step(owner, fetch, &names));
 

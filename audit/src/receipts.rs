@@ -45,10 +45,9 @@ fn check_receipt(
 ) -> bool {
     // The outer option says whether a decision covers the entry, the inner whether its recipients are known.
     match sender.records.recipients.get(&receipt.index) {
-        // The receiver is among the intended recipients.
         Some(Some(hubs)) if hubs.contains(&receiver.hub) => return true,
 
-        // It is not, so the data went astray.
+        // The receiver is not among the intended recipients.
         Some(Some(_)) => {
             report_invalid_receipt(receiver, receipt, "its RELEASE does not give this view to that hub", findings)
         }

@@ -55,8 +55,8 @@ impl AuditScope {
         let mut logs = BTreeMap::new();
         let mut chosen_by = ScopeSource::Bundles;
         for bundle in bundles {
-            // Only a log's owner has its private records, so they show who exported the bundle. Include the logs
-            // that the hub started later, or it could hide recent activity by exporting an old one.
+            // The auditor-only parts of a log's records show whose bundle this is. Include the logs that the hub
+            // started later, or it could hide recent activity by exporting an old one.
             if let Some(own) = bundle.proven_own_log() {
                 logs.extend(list_later_generations(own, chain));
                 logs.insert(own.log, own.origin.to_string());

@@ -161,7 +161,6 @@ impl From<RawConfigFile> for Config {
             configured_paths: Vec::new(),
         };
 
-        // The other sections, for servers and integrations, stay as they are in the file.
         Self {
             hub,
             api: file.api,

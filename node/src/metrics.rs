@@ -142,7 +142,7 @@ fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
     let withdrawals = figures.withdrawals;
 
-    // Content on which the sharing rules could not decide, so that a person must review it.
+    // Content that is held until a person reviews it.
     gauge("review_received", "Objects of other hubs that await review", figures.review.received);
     gauge("review_own", "Own objects with units that await review", figures.review.own);
     gauge("review_overdue", "Review items that are overdue", figures.review.overdue);

@@ -94,7 +94,6 @@ pub(crate) fn check_issued(
         return Err(CertificateError::NotAnAuthority);
     }
 
-    // Neither certificate may be expired or not yet valid.
     for validity in [tbs.validity(), issuer_tbs.validity()] {
         let from = validity.not_before.to_unix_duration().as_secs();
         let until = validity.not_after.to_unix_duration().as_secs();

@@ -61,7 +61,6 @@ pub(crate) fn issue_suspension(arguments: &SuspendArguments) -> Result<CommandRe
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
 
-    // Find the hub in the verified roster, and open the officer's keys.
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.current();
     let hub = roster.find(&arguments.hub)?;

@@ -64,8 +64,9 @@ impl AuditQuery {
     }
 
     /// Answers an auditor's question, such as "where did this object go?", with a table and a statement of the
-    /// evidence behind it. `examined` is the result of verifying the hubs' logs, and must have retained the
-    /// [needed data](Self::needs). Logs that failed verification yield no rows, unless `unverified` is set.
+    /// evidence behind it. `examined` is the result of verifying the hubs' logs, and must have retained the [needed
+    /// data](Self::needs). If the overall verdict is `Diverged` or worse, there are no rows at all, unless
+    /// `unverified` is set.
     ///
     /// # Errors
     /// Returns an [`AuditQueryError`] for an unknown hub or object.

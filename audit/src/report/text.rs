@@ -202,7 +202,7 @@ impl RosterReport {
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "roster version {}, {} active hubs", self.version, self.active_hubs)?;
 
-        // Versions made by the emergency procedure, which works without the officers.
+        // Versions made by the emergency procedure, which needs no quorum of the previous officers.
         for version in &self.rescued {
             writeln!(
                 out,

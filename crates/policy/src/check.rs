@@ -126,8 +126,8 @@ impl<'a> PolicyChecker<'a> {
             return self.add_validation_errors(statement, &result);
         }
 
-        // Use the engine's own loader, so that whatever passes here also loads in a hub. It takes a set of rules
-        // (a bundle), so wrap this rule in one, with a placeholder name and version.
+        // Use the engine's own loader, so that the rule meets the same checks as in a hub. It takes a set of rules (a
+        // bundle), so wrap this rule in one, with a placeholder name and version.
         let bundle = PolicyBundle::overlay("", 1, self.layer, statement.text);
         if let Err(error) = self.builder.add_bundle(&bundle) {
             return self.add_load_error(statement, &error);

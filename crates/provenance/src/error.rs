@@ -166,7 +166,6 @@ impl Diagnostic for StoreError {
                 "create one with `cresset init`",
             ),
 
-            // Errors of the database back end all get the same prefix.
             Self::Database { detail } => Problem::hinted(detail, DISK_HINT).context(REFUSED),
             Self::Postgres(error) => error.problem().context(REFUSED),
             Self::Unusable(problem) => problem.clone().context(REFUSED),

@@ -108,7 +108,7 @@ impl PublishCanceller {
     /// changed while they waited. Returns the log entries (leaves) that stay queued.
     ///
     /// In `leaves`, a publish is one entry with the policy's decision, followed by the entries that this decision
-    /// permitted. They are cancelled together.
+    /// permitted. They are cancelled together, except entries such as key grants that other publishes may use.
     fn cancel_invalid_publishes(
         &mut self,
         batch: &mut Batch<'_>,

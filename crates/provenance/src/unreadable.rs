@@ -80,8 +80,9 @@ impl Store {
     /// Counts the stored items that can no longer be decrypted, as [`Store::find_unreadable`] does. Each item has a
     /// key of its own, and disk damage or a restore can lose either that key or the content.
     ///
-    /// Checks the keys first, then calls `keys_checked`, and then runs the much slower check of the content. Stops
-    /// early, with the counts so far, if `should_continue` returns false.
+    /// Checks the keys first, then calls `keys_checked`, and then checks that the payloads exist, unless the first
+    /// pass already tried to decrypt every item. Stops early, with the counts so far, if `should_continue` returns
+    /// false.
     pub fn find_unreadable_in_passes(
         &self,
         should_continue: impl Fn() -> bool,

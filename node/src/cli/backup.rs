@@ -83,8 +83,9 @@ fn open_store(hub: &HubConfig) -> Result<Store, NodeError> {
 
 /// Runs `cresset restore`: verifies the named backup, or else the newest, and installs it as the hub's data.
 ///
-/// The fence, a record of the last log state that this machine signed, is deliberately kept. From it the hub
-/// notices at start-up that its database has gone back in time, and avoids signing a second history.
+/// The fence, a record of the last log state that this machine signed, is kept, unless a move to PostgreSQL has
+/// outdated it. From it the hub notices at start-up that its database has gone back in time, and avoids signing a
+/// second history.
 pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output: Output) -> NodeCommandResult {
     let directory = to_absolute_path(&arguments.directory)?;
     let name = match &arguments.name {

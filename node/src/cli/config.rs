@@ -130,7 +130,6 @@ fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> V
         ("network.networks", config.hub.network.networks.join(", ")),
         ("network.proxy", routing.proxy.as_ref().map_or("none".to_owned(), ToString::to_string)),
         ("network.use_carriers", routing.use_carriers.to_string()),
-        // The shift converts bytes to MiB.
         ("network.carrier_mib_per_s", (routing.carrier_bytes_per_s.get() >> 20).to_string()),
         // Local administration, and the hub's signed log.
         ("api.socket", config.api.socket.display().to_string()),

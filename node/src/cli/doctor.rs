@@ -30,8 +30,8 @@ struct DoctorOutput {
     checks: Vec<Finding>,
 }
 
-/// Runs `cresset doctor`: checks everything that the hub configured at `path` depends on, and prints each result
-/// with a remedy for any problem. A failed check does not stop the others, but sets the exit code.
+/// Runs `cresset doctor`: checks what the hub configured at `path` depends on, and prints each result with a remedy
+/// for any problem. A failed check does not stop the others, but sets the exit code.
 pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
 

@@ -401,7 +401,6 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Export(arguments) => export::commands::run(&new_control_client(config)?, arguments, output),
     };
 
-    // Convert the other crates' error type into ours.
     Ok(outcome?)
 }
 

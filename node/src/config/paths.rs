@@ -107,7 +107,6 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.audit_export.iter_mut().map(|section| &mut section.directory));
 
-    // Flattening skips the optional settings that are `None`.
     paths.extend(optional.into_iter().flatten());
     paths
 }

@@ -13,7 +13,6 @@ use super::values::{Labels, saturate_to_i64};
 /// Each configured transfer gets series labelled with its name and direction. The registry is built anew for each
 /// scrape, so counters start at zero and are raised to the totals in `status`.
 pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatus) {
-    // Create four empty counter families and three empty gauge families.
     let [files, objects, withdrawals, skipped] = std::array::from_fn(|_| Family::<Labels, Counter>::default());
     let [last_file, missing, set_aside] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
 
@@ -46,7 +45,6 @@ pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatu
     registry.register("transfer_missing_files", "Files whose numbers were not imported", missing);
     registry.register("transfer_set_aside_files", "Refused files that are still in the directory", set_aside);
 
-    // Also count how many incoming transfers have each kind of problem.
     register_import_problems(registry, status);
 }
 

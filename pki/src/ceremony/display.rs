@@ -112,7 +112,6 @@ pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
         lines.push(format!("  {}", format_officer(officer)));
     }
 
-    // Blank lines to sign on.
     lines.push(String::new());
     lines.push("Present (role, signature by hand):".to_owned());
     for officer in &roster.officers {

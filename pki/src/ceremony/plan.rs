@@ -48,8 +48,8 @@ pub(super) struct CeremonyPlan {
 
 impl CeremonyPlan {
     /// Parses `plan.toml`, in which the founders of a consortium agree on its name, its officers and its first
-    /// settings. Checks everything that can be wrong now, because a mistake found after the keys are made would
-    /// mean repeating the founding ceremony.
+    /// settings. Checks the values now, because a mistake found after the keys are made would mean repeating the
+    /// founding ceremony.
     pub(super) fn parse(text: &str) -> Result<Self, CeremonyError> {
         let file: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
         if !is_name(&file.name) {

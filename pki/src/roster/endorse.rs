@@ -26,8 +26,9 @@ use crate::{clock, consent, files, membership, packet, rollback, root};
 const PEM_BYTES_MAX: usize = 64 << 10;
 
 /// The root key holder's part in an emergency. A new version of the member list (roster) normally needs a quorum of
-/// officers. If too many have lost their keys, the root key and a majority of the hubs can authorise it instead.
-/// This shows the proposal, asks for confirmation, and writes the root's signature to a file.
+/// officers. If too many have lost their keys, the root key and a majority of the hubs can authorise it instead, if
+/// every officer that it lists signs too. This shows the proposal, asks for confirmation, and writes the root's
+/// signature to a file.
 pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<CommandReport> {
     // Apart from its signatures, the proposal must be a valid successor of the roster in force.
     let chain = membership::load_verified_chain(&arguments.chain)?;

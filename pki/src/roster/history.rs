@@ -70,7 +70,8 @@ fn describe_version(chain: &RosterChain, roster: &VerifiedRoster) -> (Vec<String
     // Officers must never sign two rosters with the same version number (twins).
     let has_conflict = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
 
-    // Set only if the version was made in an emergency, by the root key and the hubs in place of the officers.
+    // Set only if the version was made in an emergency, by the root key and the hubs in place of the previous
+    // officers.
     let agreed_by = list_consenting_hubs(chain, roster);
 
     // A heading, then warnings about how the version came about, then its changes.

@@ -43,7 +43,7 @@ pub(crate) fn review_proposal(
     crate::root::review::check_proposal(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
 
-    // Normally the present officers sign. In a rescue, too few of them still can, so the proposed ones do.
+    // Normally the present officers sign. In a rescue, too few of them still can, so all the proposed ones must.
     let signers = if is_rescue { &body.officers } else { &prev.body().officers };
     officer::check_is_among_officers(holder, signers)?;
 
@@ -55,7 +55,6 @@ pub(crate) fn review_proposal(
         eprintln!("  {line}");
     }
 
-    // Warn if the time at which a hub was to switch to new keys has already passed.
     warn_of_passed_changeover(prev.body(), &body);
 
     Ok(ReviewedProposal { body, digest, changes, groups })

@@ -176,9 +176,9 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Prints each open proposal for the next member list, and returns the digests of those that the officer could
-    /// read in full and may therefore sign. A proposal contains encrypted sharing groups (sets of hubs), which may
-    /// turn out to be invalid or unreadable. Such a proposal is reported and skipped.
+    /// Prints each open proposal for the next member list, and returns the digests of those that passed the review
+    /// and may be signed. A proposal contains encrypted sharing groups (sets of hubs), which may turn out to be
+    /// invalid or unreadable. Such a proposal is reported and skipped.
     fn show_proposals(&mut self) -> Result<BTreeSet<RosterDigest>> {
         // After this check, `NotAnOfficer` can only mean that a group is not encrypted to this officer.
         officer::check_is_among_officers(self.holder, &self.state.roster().body().officers)?;

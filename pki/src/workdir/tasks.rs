@@ -127,7 +127,6 @@ impl TaskOverview {
         let roster = state.roster();
         let pending = &state.pending;
 
-        // With no exceptions, this lists all officers.
         let officers = list_officers_except(&roster, &BTreeSet::new());
 
         // Only one roster should be proposed at a time. While a proposal is open, tasks that need a new one

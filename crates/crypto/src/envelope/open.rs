@@ -70,8 +70,9 @@ pub fn open_for_audience<R: Read + Seek>(
 /// Decrypts a key grant with the key pair of hub `me`, and returns the key that it delivers.
 ///
 /// Hubs that receive the same content (an audience) share one symmetric key. The sender hands it out in a grant,
-/// which has an encrypted copy (a stanza) for each of them. `hubs` gives the order of the stanzas: the active hubs,
-/// in ascending id, of the version of the member list that the header names.
+/// which has an encrypted slot (a stanza) for every active hub. Only the audience's stanzas yield the key. `hubs`
+/// gives the order of the stanzas: the active hubs, in ascending id, of the version of the member list that the
+/// header names.
 ///
 /// # Errors
 /// [`OpenError::NotAddressed`] for a hub outside the audience; other variants if the grant is invalid.

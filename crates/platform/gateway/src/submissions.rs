@@ -266,7 +266,8 @@ impl SubmissionQueue {
         let submission = self.get_required(number)?;
         let document = cresset_tasks::block_in_place(|| self.document(number))?;
 
-        // Make the author's organisation the object's owner, unless this is only a preview.
+        // Make the author's organisation the object's owner, unless this is only a preview. Fails if somebody else
+        // publishes it.
         if !query.dry_run {
             cresset_tasks::block_in_place(|| self.claim_ownership(number, &submission, &document))?;
         }

@@ -36,7 +36,7 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
                 findings.coarser.insert(form);
             }
         } else if let Some(content) = decode_text(attribute) {
-            // Search the decoded forms of the text too, so that escaping hides nothing.
+            // Search the decoded forms of the text too, to find escaped identifiers.
             for reading in decode_variants(&content) {
                 collect_personal_data_classes(&reading, &mut findings.personal_data);
             }

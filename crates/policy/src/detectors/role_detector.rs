@@ -135,7 +135,7 @@ impl RoleDetector<'_> {
                 self.known.find_role(phone).unwrap_or(if is_help_desk { Attacker } else { guess })
             }
 
-            // Payment data needs a review even in public text.
+            // Unless the document states its role, payment data needs a review even in public text.
             IdentifierMatch::BankAccount(number) | IdentifierMatch::PaymentCard(number) => {
                 self.known.find_role(number).unwrap_or(Unknown)
             }

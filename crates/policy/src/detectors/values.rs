@@ -134,7 +134,7 @@ impl ValueCollector<'_> {
             // An email address. Phishing links carry their recipient in Base64.
             self.add_spellings(occurrence, &BASE64.encode(value.as_bytes()));
 
-            // A target's domain names their organisation, unless it is a public mail provider's.
+            // A target's domain names their organisation, unless it is a known public mail provider's.
             if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
                 self.add_spellings(ValueOccurrence::Mention, domain);
             }

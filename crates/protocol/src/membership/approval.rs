@@ -215,7 +215,6 @@ pub(super) fn verify_quorum_approval(
         roles.insert(body.role);
     }
 
-    // All decisions are valid approvals. It remains to count them.
     let needed = roster.body().quorum as usize;
     ensure(roles.len() >= needed, ApprovalError::Quorum { count: roles.len(), needed })?;
     Ok(QuorumApproval { approved_by: roles.into_iter().collect(), vet_again })

@@ -188,8 +188,8 @@ impl RenewalRequest {
         Ok(CheckedRenewal { body })
     }
 
-    /// Checks that a hub's request to renew its keys is signed by its current keys, and by each new key that it
-    /// lists.
+    /// Checks that a hub's request to renew its keys is signed by its current TLS and authentication keys, and by
+    /// each new signing key that it lists.
     ///
     /// The current keys prove who is asking. The new ones prove that the hub holds their private halves, so that it
     /// cannot register somebody else's key. `hub` is its present entry in the roster, the consortium's member list.
@@ -221,7 +221,6 @@ impl RenewalRequest {
         let authentication =
             is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &possession.authentication);
 
-        // New keys for signing the hub's log are optional as well.
         let log =
             is_absent_or_proven(&body.log, &possession.log, |next, proof| next.keys.verify(verifier, &message, proof));
 

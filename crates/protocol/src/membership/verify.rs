@@ -280,7 +280,6 @@ fn check_quorum(
         }
         previous_role = Some(&signature.role);
 
-        // Verify with the keys that `officers` lists for this role.
         let Some(officer) = officers.iter().find(|officer| officer.role == signature.role) else {
             return Err(RosterError::UnknownOfficer(signature.role.clone()));
         };

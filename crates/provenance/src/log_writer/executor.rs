@@ -170,8 +170,8 @@ impl WriterLoop {
                 self.pending_outputs.extend(self.writer.flush_soon(now));
             }
 
-            // At start-up, peers report how much of our log they hold. We only sign once our copy is known to be
-            // current.
+            // At start-up, peers report how much of our log they hold. Their answers help decide when signing may
+            // begin.
             WriterMessage::PeerHead { hub, view } => self.step_state_machine(LogWriterInput::PeerHead { hub, view }),
             WriterMessage::PeersAsked => self.step_state_machine(LogWriterInput::PeersAsked),
 

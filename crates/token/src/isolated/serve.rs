@@ -139,14 +139,12 @@ impl SignerServer {
         let content = request.content;
 
         let bytes = match request.action {
-            // A new key stays on the token, and only its public half is returned. A wrapping key is symmetric, so
-            // has none.
+            // Only the public half of a new key is returned. A wrapping key is symmetric, so has none.
             KeyOperation::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::MlDsa87) => store.generate_ml_dsa_87(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::Wrapping) => store.generate_wrapping(name).map(|()| Vec::new())?,
 
-            // Look up the public half of an existing key.
             KeyOperation::Public(KeyKind::P384) => store.p384(name)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::MlDsa65) => store.ml_dsa_65(name)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::MlDsa87) => store.ml_dsa_87(name)?.as_bytes().to_vec(),

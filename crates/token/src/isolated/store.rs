@@ -131,7 +131,6 @@ impl IsolatedKeyStore {
             return Err(KeyStoreError::PinRefused);
         }
 
-        // The usual case: the signer is still running.
         if let Some(signer) = state.signer.as_ref().filter(|signer| !signer.has_ended()) {
             return Ok(signer.clone());
         }

@@ -140,8 +140,8 @@ impl TokenCall<'_> {
     /// Generates a key called `name` on the hardware token, unless the name is taken.
     ///
     /// A token may ignore the attributes that we ask for, and for example make the key extractable. The new key is
-    /// therefore checked like any other, and destroyed again if it fails. `profile` has the settings for this
-    /// device.
+    /// therefore checked like any other, and destroyed again if it fails for a reason that no retry can cure.
+    /// `profile` has the settings for this device.
     pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
         // PKCS#11 allows several keys with one name, so we have to prevent that ourselves.
         if self.has_key_object(name)? {

@@ -94,7 +94,6 @@ impl Login {
             return Err(fault);
         }
 
-        // Start a new epoch.
         tracker.logins += 1;
         let epoch = LoginEpoch { generation: module.generation(), login: tracker.logins };
         tracker.state = LoginState::In { epoch, slot, anchor };
@@ -160,7 +159,7 @@ fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
         // All sessions of a process share one login, so an existing one is as good as a new one.
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => LoginOutcome::LoggedIn,
 
-        // The call failed before it reached the token, so it cost no try of the PIN.
+        // These codes report a lost session, module or device, and are taken to mean that the PIN was not checked.
         Err(
             error @ Error::Pkcs11(
                 RvError::SessionClosed

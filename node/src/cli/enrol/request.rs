@@ -99,7 +99,7 @@ pub(super) fn create_keys_and_enrolment_request(
     let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
     let consortium = require_consortium(&data_dir)?;
 
-    // Validate all arguments before creating any key. The domain must be usable in the name of the hub's first log.
+    // Validate these arguments before creating any key. The domain must be usable in the name of the hub's first log.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let jurisdiction = parse_country(jurisdiction)?;
@@ -114,7 +114,6 @@ pub(super) fn create_keys_and_enrolment_request(
     let (recovery_key, is_in_file) =
         recovery_key::choose_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
 
-    // Sign the request.
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
     let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
@@ -127,8 +126,8 @@ pub(super) fn create_keys_and_enrolment_request(
         checked.check_against(&roster).map_err(EnrolError::from)?;
     }
 
-    // Add the hub's keys and identity to the recovery file. Skip this if a repeated request keeps a key whose file
-    // is already offline.
+    // Add the hub's keys and identity to the recovery file. Skip this if the roster already lists the recovery key,
+    // or if a repeated request keeps a key whose file is not at hand.
     if is_in_file {
         complete_recovery_file(&data_dir, &*keys, &arguments.recovery_key_out)?;
         data_dir.set_requested_recovery_key(&checked.body().recovery_key)?;

@@ -66,14 +66,13 @@ impl AccountAdmin {
                 read_only,
                 days,
             } => {
-                // Every account starts with one API key: `key` is the secret for the user, and `entry` is what we
+                // The account starts with one API key: `key` is the secret for the user, and `entry` is what we
                 // store. Officers, who sign the consortium's member list, may have longer-lived keys.
                 let officer = kind == AccountKind::Officer;
                 let expires = compute_expiry(now, days, key_days_max(officer))?;
                 let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
                 let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
 
-                // Start from an account without rights, and add the requested ones.
                 let account = Account {
                     cleared,
                     need_to_know,
@@ -224,7 +223,7 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         ));
     }
 
-    // Not every kind of account may handle the alerts that hubs send each other.
+    // Only the hub's own people and systems may have the alert role.
     if alerts {
         check_alert_role(to_client_kind(kind))?;
     }

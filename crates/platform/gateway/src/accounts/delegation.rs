@@ -77,7 +77,7 @@ impl AccountAdmin {
             return Err(AccountError::invalid("an account cannot get more rights than yours: ask the hub's operators"));
         }
 
-        // Store the account. The response is the only place where its key can ever be read.
+        // The response is the only place where its key can ever be read.
         let account = self.accounts.add(account)?;
         Ok(self.log_and_report_change(administrator, &account, "added", Some(key.expose_plaintext().to_owned())))
     }

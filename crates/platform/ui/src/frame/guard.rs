@@ -71,7 +71,7 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, request: Request,
         Err(error) => return error.into_response(),
     };
 
-    // The handler consumes the request, so save what the log line needs. It only runs if the viewer is authorised.
+    // The handler consumes the request, so save what the log line needs.
     let method = request.method().clone();
     let route = request.extensions().get::<MatchedPath>().cloned();
     let response = run_if_authorised(&viewer, request, next).await;

@@ -84,11 +84,9 @@ pub fn prove_subtree_inclusion(
     while end - start > 1 {
         let middle = start + left_subtree_size(end - start);
         if index.0 < middle {
-            // The leaf is on the left: record the right child, and descend to the left.
             proof.push(range_hash(nodes, middle, end)?);
             end = middle;
         } else {
-            // The leaf is on the right: the other way round.
             proof.push(range_hash(nodes, start, middle)?);
             start = middle;
         }

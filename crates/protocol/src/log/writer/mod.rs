@@ -95,8 +95,8 @@ impl Writer {
     ///
     /// The writer does no I/O itself, so it also returns the first commands for the caller to execute.
     pub fn start(config: WriterConfig, resume: WriterResumeState, now: WriterTime) -> (Self, Vec<LogWriterOutput>) {
-        // The gate blocks signing until we know that our database is current. After a restore from an old backup,
-        // we could otherwise sign a history that contradicts what other hubs already hold.
+        // The gate blocks signing until our database appears to be current. After a restore from an old backup, we
+        // could otherwise sign a history that contradicts what other hubs already hold.
         let gate = StartupGate::new(&config, &resume, now);
 
         // A head (the log's size and root hash) that was stored before a crash may already have been signed. Resume
@@ -147,7 +147,6 @@ impl Writer {
                 self.enqueue_append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
 
-            // The entries were stored in the queue. `true` reports success.
             LogWriterInput::Queued(ticket) => self.report_queueing_result(ticket, true, &mut out),
 
             // Progress of the batch that is being stored and signed (the flush).

@@ -137,8 +137,6 @@ impl<'t> View<'t> {
         seed_tree: SeedTreeUse,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<Self, ViewError> {
-        // Ask `keep` about each unit and attribute. The result has one flag for each, which is true if it is
-        // disclosed.
         let mut selection = Selection::new(tree, keep);
         if selection.units.is_empty() {
             return Err(ViewError::Empty);

@@ -127,7 +127,6 @@ impl SyncEngine {
                 self.start_fetch(step, log);
             }
 
-            // A duplicate.
             MirrorJoinOutcome::Known => {}
 
             // Our copy is already longer, but the announced root hash must still match it at that size.

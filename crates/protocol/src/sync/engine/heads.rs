@@ -85,7 +85,8 @@ impl SyncEngine {
         self.record_peer_size(from, log, size);
 
         if is_own_log {
-            // Tell the writer of our log. If a peer holds more than we do, our database was restored from a backup.
+            // Tell the writer of our log. If a peer holds more than we do, our database may have been restored from a
+            // backup.
             step.out.push(SyncEngineOutput::OwnHead { from, log, head: Box::new(head) });
         } else {
             // Fetch what we lack, or investigate a contradiction.
