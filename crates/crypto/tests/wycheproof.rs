@@ -256,7 +256,8 @@ impl std::fmt::Display for Case {
 /// All cases of a file with their groups; `None` after printing why, unless `CRESSET_REQUIRE` names `data`.
 fn cases(name: &str) -> Option<Vec<Case>> {
     let file =
-        std::fs::File::open(cresset_test_support::find_test_data(&format!("vectors/wycheproof/{name}_test.json.gz"))?).unwrap();
+        std::fs::File::open(cresset_test_support::find_test_data(&format!("vectors/wycheproof/{name}_test.json.gz"))?)
+            .unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(file).read_to_string(&mut text).unwrap();
     let mut root: Value = serde_json::from_str(&text).unwrap();

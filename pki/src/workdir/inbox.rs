@@ -132,7 +132,9 @@ fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
 
         // Say what the file is, if we know, so that the user sees the mix-up.
         other => {
-            return Err(PacketError::WrongKind(other.map_or("another kind of file", FileKind::name_with_article)).into());
+            return Err(
+                PacketError::WrongKind(other.map_or("another kind of file", FileKind::name_with_article)).into()
+            );
         }
     })
 }
