@@ -31,7 +31,7 @@ pub(super) struct Importer<'a> {
     pub(super) imports: &'a ImportService,
     pub(super) agreement: &'a ImportAgreement,
     pub(super) amber_to: Option<&'a str>,
-    pub(super) store: &'a PartnerStore,
+    pub(super) rows: &'a PartnerStore,
 }
 
 impl Importer<'_> {
@@ -39,7 +39,7 @@ impl Importer<'_> {
     /// withdrawals and publishes its objects here. Files may arrive twice or out of order. Withdrawals are applied
     /// even if the objects fail, and after an error the file must be kept for a retry.
     pub(super) fn apply_file(&self, mut file: Transfer) -> Result<(), ServiceError> {
-        let mut state = self.store.load_state()?;
+        let mut state = self.rows.load_state()?;
         let number = file.number;
         let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
         sender.domain.clone_from(&file.sender.domain);
@@ -65,7 +65,7 @@ impl Importer<'_> {
         // (`heads`).
         changes.chain = file.chain_changed.then_some(&file.chain);
         changes.heads = Some(&file.heads);
-        self.store.save_state_and_changes(&state, changes)?;
+        self.rows.save_state_and_changes(&state, changes)?;
 
         if is_needed { self.apply_items(file, state) } else { Ok(()) }
     }
@@ -83,21 +83,21 @@ impl Importer<'_> {
         // Files can arrive out of order, and an older one must not undo a newer one.
         let position =
             FilePosition { sender: file.sender.hub, run: sender.numbering.run, number: file.number, time: file.time.0 };
-        let publications = blind::resolve_withdrawals(self.store, file, position)?;
+        let publications = blind::resolve_withdrawals(self.rows, file, position)?;
         let histories = self.drop_superseded_items(file, position, &sender.numbering)?;
         Ok(ImportChanges { publications, histories, ..ImportChanges::default() })
     }
 
     /// Stores which of the partner's hubs are excluded, according to the file's rosters and suspensions.
     fn update_member_exclusions(&self, file: &Transfer) -> Result<(), ServiceError> {
-        let stored = self.store.load_members()?;
+        let stored = self.rows.load_members()?;
         let mut members = stored.clone();
         if let Err(error) = members.apply_rosters_and_suspensions(&file.chain, &file.suspensions, self.hub.now()) {
             tracing::warn!(partner = self.agreement.partner.name, %error, "cannot update the suspensions of a partner's hubs");
         }
 
         if members != stored {
-            self.store.set_members(&members)?;
+            self.rows.set_members(&members)?;
         }
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Importer<'_> {
             .and_then(|()| self.publish_objects(&mut file, &mut state));
         if result.is_err() {
             // Save the counters, because a retry would skip the completed work without counting it.
-            self.store.save_state_and_changes(&state, ImportChanges::default())?;
+            self.rows.save_state_and_changes(&state, ImportChanges::default())?;
             return result;
         }
 
@@ -140,7 +140,7 @@ impl Importer<'_> {
 
         state.totals.files += 1;
         state.last_imported = Some(self.hub.now().0);
-        self.store.save_state_and_changes(&state, ImportChanges::default())
+        self.rows.save_state_and_changes(&state, ImportChanges::default())
     }
 
     /// Removes items that a later file has superseded, and returns the changed histories.
@@ -165,7 +165,7 @@ impl Importer<'_> {
         changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
     ) -> Result<(), ServiceError> {
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
-            let _prefetch = self.store.values.prefetch(withdrawals.iter().map(|item| history_row_key(&item.uuid)));
+            let _prefetch = self.rows.values.prefetch(withdrawals.iter().map(|item| history_row_key(&item.uuid)));
             for withdrawal in withdrawals {
                 let record =
                     |history: &mut ObjectImportHistory| history.add_withdrawal(position, withdrawal, numbering);
@@ -185,7 +185,7 @@ impl Importer<'_> {
         changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
     ) -> Result<(), ServiceError> {
         let _prefetch =
-            self.store.values.prefetch(file.objects.iter().map(|object| history_row_key(&object.share.uuid)));
+            self.rows.values.prefetch(file.objects.iter().map(|object| history_row_key(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
             let record = |history: &mut ObjectImportHistory| {
                 history.record_version_unless_superseded(position, object.share.version).then_some(())
@@ -207,7 +207,7 @@ impl Importer<'_> {
         if let Some(known) = changed.get_mut(&uuid) {
             return Ok(change(known));
         }
-        let mut history = self.store.load_history(&uuid)?;
+        let mut history = self.rows.load_history(&uuid)?;
         let result = change(&mut history);
         if result.is_some() {
             changed.insert(uuid, history);
@@ -240,7 +240,7 @@ impl Importer<'_> {
             return Ok(());
         }
 
-        if let Some(suspension) = self.store.load_members()?.exclusion_reason(&file.sender.hub, self.hub.now()) {
+        if let Some(suspension) = self.rows.load_members()?.exclusion_reason(&file.sender.hub, self.hub.now()) {
             return Err(ServiceError::retryable_error(suspension).with_hint(
                 "the file's objects are imported when the suspension ends; delete the file to prevent that",
             ));

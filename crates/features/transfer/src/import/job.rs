@@ -388,7 +388,7 @@ impl ImportJob {
         }
 
         let amber_to = self.config.amber_to.as_deref();
-        Importer { hub: &self.hub, imports: &self.imports, agreement, amber_to, store }.apply_file(transfer)?;
+        Importer { hub: &self.hub, imports: &self.imports, agreement, amber_to, rows: store }.apply_file(transfer)?;
         work.directory.delete(name).map_err(|error| self.directory_error(&error))
     }
 
