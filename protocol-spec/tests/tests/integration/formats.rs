@@ -30,7 +30,7 @@ fn misp_keys() -> Vec<String> {
     let parser = text("crates/interop/src/formats/misp/schema.rs");
     // Skip `Model::name`, whose strings are for messages and are not keys.
     let (lists, rest) = parser.split_once("/// The name in warnings.").unwrap();
-    let (_, fields) = rest.split_once("/// What a key holds in this model").unwrap();
+    let (_, fields) = rest.split_once("fn field_kind").unwrap();
     let roles = text("crates/protocol/src/object/schema/misp.rs");
     let (_, roles) = roles.split_once("fn roles_of_subtree").unwrap();
     let (roles, _) = roles.split_once("fn classify_attribute_type").unwrap();
