@@ -94,8 +94,7 @@ impl SoftwareKeys {
     }
 
     /// Restores the key files of one folder from a backup (`snapshot`) into `directory`, and returns how many
-    /// changed. A different key under the same name is set aside first, if its file can be read. `taken` is the
-    /// time of the snapshot.
+    /// changed. A different key under the same name is set aside first. `taken` is the time of the snapshot.
     fn write_folder(
         snapshot: &KeySnapshot,
         folder: &str,
@@ -113,8 +112,11 @@ impl SoftwareKeys {
                     write_atomically(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?
                 }
 
-                // No readable file is there, so the directory may be missing too.
-                Err(_) => create_private_directory(directory)?,
+                // No file is there, so the directory may be missing too.
+                Err(error) if error.kind() == ErrorKind::NotFound => create_private_directory(directory)?,
+
+                // A key that cannot be read cannot be set aside, and must not be overwritten.
+                Err(error) => return Err(io_error_at(&path)(error)),
             }
 
             // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
@@ -193,6 +195,20 @@ mod tests {
         keys.write_snapshot(&snapshot(1_000, &[("auth.key", "current")]), false).unwrap();
         let expected = snapshot(1, &[("auth.key", "current"), ("own.key", "own")]);
         assert_eq!(keys.take_snapshot(expected.taken).unwrap(), Some(expected));
+    }
+
+    #[test]
+    fn an_unreadable_key_is_not_overwritten() {
+        let root = tempfile::tempdir().unwrap();
+        let keys = SoftwareKeys::from_backup(|name| root.path().join(name));
+        let path = root.path().join("software-keys/auth.key");
+        fs::create_dir(path.parent().unwrap()).unwrap();
+        // Even root cannot read a link to itself.
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+
+        let error = keys.restore(&snapshot(1, &[("auth.key", "restored")])).unwrap_err();
+        assert!(error.to_string().contains("auth.key"), "{error}");
+        assert!(path.is_symlink());
     }
 
     #[test]
