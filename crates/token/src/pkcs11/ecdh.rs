@@ -95,8 +95,12 @@ impl WrappingSecret {
         // Let the token compute the shared secret, read it out, and remove it from the token.
         let mechanism = Mechanism::Ecdh1Derive(Ecdh1DeriveParams::new(EcKdf::null(), point));
         let object = session.derive_key(&mechanism, private_key, &template)?;
-        let shared_secret = Zeroizing::new(read_attribute_bytes(session, object, AttributeType::Value)?);
-        session.destroy_object(object)?;
+        let shared_secret = read_attribute_bytes(session, object, AttributeType::Value).map(Zeroizing::new);
+        let destruction = session.destroy_object(object);
+
+        // Fail only now, so that a failed read leaves no secret in the session.
+        let shared_secret = shared_secret?;
+        destruction?;
 
         // Mix in our own secret (`self`), which is kept out of backups, so that breaking ECDH alone is not enough.
         Ok(Some(self.derive_wrapping_key(&shared_secret, point, token_public_key)?))
