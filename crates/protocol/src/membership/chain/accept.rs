@@ -32,7 +32,7 @@
 //!   sharing group that changes without a higher group version.
 //! - Too few signatures, any signature that is invalid, repeated, out of order or not by an officer, or an invalid rescue proof.
 //! - A new root certificate that the old root has not signed.
-//! - A new roster, even a twin, that would take the chain over its size limit.
+//! - A new roster, twin or rescue proof that would take the chain over its size limit.
 
 use std::sync::Arc;
 
@@ -114,18 +114,28 @@ impl RosterChain {
 
         // Discard later rosters that only the old officers have signed. Then put the new copy in place of ours,
         // among the rosters of that version.
-        self.drop_quorum_signed_successors(index);
-        if let Some(siblings) = self.later.get_mut(index) {
+        let mut updated = self.clone();
+        updated.drop_quorum_signed_successors(index);
+        if let Some(siblings) = updated.later.get_mut(index) {
             siblings.replace_with_stronger_proof(&rescued);
         }
 
+        // The proof takes room, and a chain over the limit could not be read again.
+        ensure(updated.max_encoded_len() <= ROSTER_CHAIN_BYTES_MAX, RosterError::ChainFull)?;
+
+        *self = updated;
         Ok(RosterAcceptance::Rescued(rescued))
     }
 
     /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
     fn has_room_for(&self, signed: &SignedRoster) -> bool {
-        let stored_bytes: usize = self.iter().map(|roster| max_encoded_len(roster.signed())).sum();
-        self.iter().count() < ROSTER_CHAIN_MAX && stored_bytes + max_encoded_len(signed) <= ROSTER_CHAIN_BYTES_MAX
+        let total_bytes = self.max_encoded_len() + max_encoded_len(signed);
+        self.iter().count() < ROSTER_CHAIN_MAX && total_bytes <= ROSTER_CHAIN_BYTES_MAX
+    }
+
+    /// Upper bound on the encoded size of all rosters.
+    fn max_encoded_len(&self) -> usize {
+        self.iter().map(|roster| max_encoded_len(roster.signed())).sum()
     }
 
     /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years
