@@ -274,7 +274,10 @@ pub fn replicate_since(from: &HubServices, to: &HubServices, first: u64) -> Vec<
         let Some(body) = store.envelopes.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
         let is_object = leaf.kind == LeafKind::Publish;
         let received = ReceivedEnvelope { log, index, leaf, header, body: body.into(), arrival: ArrivalRoute::Fetched };
-        dispositions.extend(Some(receive_envelope(&to.ingest, received).unwrap()).filter(|_| is_object));
+        let outcome = receive_envelope(&to.ingest, received).unwrap();
+        if is_object {
+            dispositions.push(outcome);
+        }
     }
     dispositions
 }
