@@ -75,7 +75,7 @@ test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tes
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
 
 test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/run-jobs tooling slow-tests console torture simulator short-scenarios model canaries oracle scenarios
+	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries oracle scenarios
 
 .PHONY: test-model
 test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (up to two hours); SEED=N varies them

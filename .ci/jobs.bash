@@ -21,7 +21,7 @@ job() {
 }
 
 # It shares no factor with the number of long scenarios, so that each of those gets a turn.
-rotation_length=7
+rotation_length=9
 
 # Prints the jobs that this commit runs.
 jobs_in_turn() {
@@ -49,6 +49,7 @@ job deny            source   always ""                      "./.ci/deny"
 job tooling         source   always "python3-markdown-it"   "./.ci/test-tooling"
 job test            tests    always "$clients"              "make --no-print-directory test"
 job slow-tests      tests    always "$servers"              "./.ci/test-slow"
+job stress-tests    tests    7      ""                      "./.ci/rust-tests stress"
 job postgres-store  tests    always "postgresql"            "./.ci/test-postgres"
 job clippy          compiler always ""                      "make --no-print-directory clippy"
 job rustdoc         compiler 0      ""                      "make --no-print-directory docs"
@@ -58,9 +59,9 @@ job guides          hubs     always "$servers jq"           "./.ci/guides"
 job console         hubs     3      "$npm chromium"         "./.ci/test-console"
 job torture         hubs     4      "$qemu e2fsprogs"       "./.ci/torture"
 job postgres-hub    hubs     5      "postgresql jq"         "DEMO=0 testnet/cluster/postgres"
-job tokens          hubs     5      "$token_packages"       "testnet/cluster/tokens"
+job tokens          hubs     8      "$token_packages"       "testnet/cluster/tokens"
 job lake            hubs     1      ""                      "./.ci/test-lake"
-job simulator       hubs     4      ""                      "./.ci/simulate"
+job simulator       hubs     8      ""                      "./.ci/simulate"
 job short-scenarios hubs     always "$servers"              "$both_verifiers ./.ci/scenarios short"
 job model           hubs     always "postgresql"            "./.ci/test-model"
 job canaries        hubs     always "$clients"              "./.ci/test-canaries"

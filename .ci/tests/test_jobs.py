@@ -24,7 +24,7 @@ def run(script, *arguments, **variables):
 class Rotation(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.plans = [set(run(CI / "run", "--plan", CRESSET_TURN=str(turn)).stdout.split()) for turn in range(56)]
+        cls.plans = [set(run(CI / "run", "--plan", CRESSET_TURN=str(turn)).stdout.split()) for turn in range(72)]
 
     def test_every_job_has_a_turn(self):
         self.assertEqual(set.union(*self.plans), set(run(CI / "run", "--list").stdout.split()))
