@@ -100,21 +100,8 @@ impl AccountAdmin {
         id: &str,
         request: &KeyRequest,
     ) -> Result<AccountList> {
-        // The administrator learns the new key, so it must not give them rights that they lack.
         let colleague = find_colleague(&self.accounts, administrator, id)?;
-        if !colleague.has_no_more_rights_than(administrator) || !colleague.is_enabled() {
-            return Err(AccountError::invalid(
-                "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
-            ));
-        }
-
-        // No administrator may be rekeyed here, not even the caller. Otherwise a thief could use a leaked key that is
-        // about to expire to create a two-year key, and revoke the owner's.
-        if colleague.administers {
-            return Err(AccountError::invalid(
-                "this account is an administrator: only the hub's operators can give it a key",
-            ));
-        }
+        check_may_rekey(administrator, &colleague)?;
 
         // Store the new key's digest. The old keys stay valid for a grace period, unless `at_once` is set.
         let now = self.hub.now();
@@ -148,6 +135,25 @@ impl AccountAdmin {
             total: None,
         }
     }
+}
+
+/// Fails unless `administrator` may give `colleague` a new key.
+fn check_may_rekey(administrator: &Account, colleague: &Account) -> Result<()> {
+    // The administrator learns the new key, so it must not give them rights that they lack.
+    if !colleague.has_no_more_rights_than(administrator) || !colleague.is_enabled() {
+        return Err(AccountError::invalid(
+            "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
+        ));
+    }
+
+    // No administrator may be rekeyed here, not even the caller. Otherwise a thief could use a leaked key that is
+    // about to expire to create a two-year key, and revoke the owner's.
+    if colleague.administers {
+        return Err(AccountError::invalid(
+            "this account is an administrator: only the hub's operators can give it a key",
+        ));
+    }
+    Ok(())
 }
 
 fn paginate(all: Vec<&Arc<Account>>, page: AccountPage, summarise: impl Fn(&Account) -> AccountSummary) -> AccountList {

@@ -111,23 +111,20 @@ impl AccountFiles {
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
 
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
-        if let Some(base) = self.base.take()
-            && is_few
-        {
-            let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
-            let mut records = AccountFile::from_index(index, accounts, changed.organisations.iter());
-            records.base = base.digest.to_vec();
-            let bytes = codec::encode(&records);
-            // Limit the combined size, so that the full snapshot that a removal requires always fits.
-            if base.bytes + bytes.len() <= FILE_BYTES_MAX {
-                self.folder.write(CHANGES, &bytes)?;
-                self.base = Some(base);
-                self.changed = changed;
-                return Ok(());
-            }
+        let Some(base) = self.base.take().filter(|_| is_few) else { return self.write_all(index) };
+
+        // Limit the combined size, so that the full snapshot that a removal requires always fits.
+        let bytes = encode_changes(index, &changed, &base);
+        if base.bytes + bytes.len() > FILE_BYTES_MAX {
+            // Free both before the snapshot is encoded.
+            drop((bytes, base));
+            return self.write_all(index);
         }
 
-        self.write_all(index)
+        self.folder.write(CHANGES, &bytes)?;
+        self.base = Some(base);
+        self.changed = changed;
+        Ok(())
     }
 
     fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<()> {
@@ -195,6 +192,14 @@ impl AccountFile {
             base: Vec::new(),
         }
     }
+}
+
+/// Encodes the `changed` accounts and assets of `index` as a file of changes to the snapshot `base`.
+fn encode_changes(index: &AccountIndex, changed: &AccountChangeSet, base: &AccountFileSnapshot) -> Vec<u8> {
+    let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
+    let mut records = AccountFile::from_index(index, accounts, changed.organisations.iter());
+    records.base = base.digest.to_vec();
+    codec::encode(&records)
 }
 
 fn hash_file(file: &[u8]) -> [u8; 32] {

@@ -73,6 +73,13 @@ impl Identity {
     fn new(account: &Arc<Account>, scope: KeyScope) -> Self {
         Self { account: account.clone(), scope, is_assistant: account.assistant }
     }
+
+    fn require_officer_with_full_key(&self) -> Result<(), HttpError> {
+        if self.account.officer && self.scope == KeyScope::Full {
+            return Ok(());
+        }
+        Err(HttpError::forbidden("This route needs an account of the kind `officer`, and a key that is not read-only."))
+    }
 }
 
 struct RequestInfo {
@@ -146,12 +153,7 @@ impl Authenticator {
         // Officers sign the consortium's member list. Only they may use the routes that exchange proposals for it,
         // and they may use no others.
         if self.scopes.is_for_officers(method, route) {
-            if identity.account.officer && identity.scope == KeyScope::Full {
-                return Ok(());
-            }
-            return Err(HttpError::forbidden(
-                "This route needs an account of the kind `officer`, and a key that is not read-only.",
-            ));
+            return identity.require_officer_with_full_key();
         }
         if identity.account.officer {
             return Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."));
@@ -204,25 +206,31 @@ impl Credential {
     fn from_headers_or_certificate(headers: &HeaderMap, certificate: Option<&Vec<u8>>) -> Option<Self> {
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         if let Some(value) = text(ALTERNATE_KEY_HEADER).or_else(|| text(header::AUTHORIZATION.as_str())) {
-            let (scheme, value) = value.trim().split_once(' ').unwrap_or(("Bearer", value));
-            let value = value.trim();
-            if scheme.eq_ignore_ascii_case("Basic") {
-                return parse_basic_key(value).map(Self::Key);
-            }
-            // `Token` is what taxii2-client sends.
-            if !scheme.eq_ignore_ascii_case("Bearer") && !scheme.eq_ignore_ascii_case("Token") {
-                return None;
-            }
-
-            // Keys are alphanumeric; tokens have three parts with dots between them.
-            return match value.contains('.') {
-                true => Some(Self::Token(value.to_owned())),
-                false => KeyDigest::from_presented_key(value).map(Self::Key),
-            };
+            return Self::parse_header_value(value);
         }
 
         let key = spki_digest(&CertificateDer::from(certificate?.as_slice())).ok()?;
         Some(Self::Certificate(key))
+    }
+
+    /// Reads the API key or bearer token in a header. A value without a scheme counts as `Bearer`.
+    fn parse_header_value(header: &str) -> Option<Self> {
+        let (scheme, value) = header.trim().split_once(' ').unwrap_or(("Bearer", header));
+        let value = value.trim();
+        if scheme.eq_ignore_ascii_case("Basic") {
+            return parse_basic_key(value).map(Self::Key);
+        }
+
+        // `Token` is what taxii2-client sends.
+        if !scheme.eq_ignore_ascii_case("Bearer") && !scheme.eq_ignore_ascii_case("Token") {
+            return None;
+        }
+
+        // Keys are alphanumeric; tokens have three parts with dots between them.
+        if value.contains('.') {
+            return Some(Self::Token(value.to_owned()));
+        }
+        KeyDigest::from_presented_key(value).map(Self::Key)
     }
 }
 

@@ -59,7 +59,7 @@ impl ConnectorHandle {
         }))
     }
 
-    /// The connector's status, with the last attempt's error or else the one from `set_problem`.
+    /// The connector's status, with the last attempt's error or else the one from [`Self::set_item_problem`].
     pub fn status(&self) -> TargetStatus {
         let state = self.0.state.lock();
         TargetStatus { error: state.status.error.clone().or_else(|| state.problem.clone()), ..state.status.clone() }

@@ -26,13 +26,20 @@ pub struct ServerCertificate {
     announced: Arc<CertifiedKey>,
     current: RwLock<Arc<CertifiedKey>>,
     /// The files of certificate and key; `None` for the self-signed certificate.
-    files: Option<(PathBuf, PathBuf)>,
+    files: Option<IdentityFiles>,
+}
+
+#[derive(Debug)]
+struct IdentityFiles {
+    certificate: PathBuf,
+    key: PathBuf,
 }
 
 impl ServerCertificate {
     pub(super) fn new(identity: ServerTlsIdentity, config: &GatewayConfig) -> Result<Arc<Self>, ListenerError> {
         let announced = to_certified_key(identity)?;
-        let files = config.certificate.clone().zip(config.key.clone());
+        let paths = config.certificate.clone().zip(config.key.clone());
+        let files = paths.map(|(certificate, key)| IdentityFiles { certificate, key });
         Ok(Arc::new(Self { current: RwLock::new(announced.clone()), announced, files }))
     }
 
@@ -43,20 +50,19 @@ impl ServerCertificate {
 
     /// Follows the files. While they are unreadable or do not fit together, the certificate in use stays.
     pub(super) async fn watch_for_renewal(self: Arc<Self>) -> Infallible {
-        let Some(files) = self.files.clone() else { return std::future::pending().await };
+        let Some(files) = &self.files else { return std::future::pending().await };
         let mut reported = None;
         loop {
             tokio::time::sleep(CHECK_PERIOD).await;
             let this = self.clone();
-            let (certificate, key) = files.clone();
+            let certificate = files.certificate.clone();
+            let key = files.key.clone();
             let renewed = cresset_tasks::spawn_blocking(move || this.reload_if_changed(&certificate, &key)).await;
 
-            let problem = renewed.ok().and_then(Result::err).map(|error| match error.source() {
-                Some(cause) => format!("{error}: {cause}"),
-                None => error.to_string(),
-            });
+            // A lasting problem is logged only once.
+            let problem = renewed.ok().and_then(Result::err).map(format_with_cause);
             if problem.is_some() && problem != reported {
-                let path = files.0.display();
+                let path = files.certificate.display();
                 let error = problem.as_deref();
                 tracing::warn!(%path, error, "the HTTPS certificate was not renewed; the previous one stays in use");
             }
@@ -80,6 +86,13 @@ impl ResolvesServerCert for ServerCertificate {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let is_gateway = hello.alpn().is_some_and(|mut names| names.any(|name| name == ANNOUNCED_CERTIFICATE));
         Some(if is_gateway { self.announced.clone() } else { self.current.read().clone() })
+    }
+}
+
+fn format_with_cause(error: ListenerError) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
     }
 }
 

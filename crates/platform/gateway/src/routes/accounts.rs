@@ -42,10 +42,10 @@ pub(super) async fn list(
 
 /// The networks, domains and products that the hub's operators have registered for the caller's organisation.
 #[utoipa::path(
-    get, path = "/accounts/assets", tag = "Accounts",
+    get, path = "/accounts/assets", tag = "Accounts", operation_id = "assets",
     responses((status = 200, description = "The assets. If there are any, the caller sees only victims within them.", body = AssetLists))
 )]
-pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
+pub(super) async fn list_own_assets(caller: Caller) -> Json<AssetLists> {
     Json(AssetLists::from_assets(caller.assets.as_deref()))
 }
 
@@ -65,11 +65,11 @@ pub(super) async fn add(
 
 /// Gives an account of the caller's organisation a new key.
 #[utoipa::path(
-    post, path = "/accounts/{account}/key", tag = "Accounts",
+    post, path = "/accounts/{account}/key", tag = "Accounts", operation_id = "key",
     params(("account" = String, Path, description = "The account id")), request_body = KeyRequest,
     responses((status = 200, description = "The account and its new key, which is shown only once.", body = AccountList))
 )]
-pub(super) async fn key(
+pub(super) async fn rotate_key(
     State(state): RouteState,
     caller: Caller,
     Path(account): Path<String>,

@@ -37,34 +37,34 @@ impl BuiltInRouteState {
 }
 
 pub(crate) fn public_routes() -> OpenApiRouter<Arc<AccessService>> {
-    OpenApiRouter::new().routes(routes!(live)).routes(routes!(ready))
+    OpenApiRouter::new().routes(routes!(report_liveness)).routes(routes!(report_readiness))
 }
 
 pub(crate) fn authenticated_routes() -> OpenApiRouter<Arc<BuiltInRouteState>> {
     OpenApiRouter::new()
         .routes(routes!(accounts::list, accounts::add))
-        .routes(routes!(accounts::assets))
-        .routes(routes!(accounts::key))
+        .routes(routes!(accounts::list_own_assets))
+        .routes(routes!(accounts::rotate_key))
         .routes(routes!(accounts::disable))
         .routes(routes!(access_log::list))
-        .routes(routes!(withdrawals::add))
-        .routes(routes!(description))
+        .routes(routes!(withdrawals::create_withdrawal))
+        .routes(routes!(serve_openapi_description))
 }
 
 /// Liveness check.
-#[utoipa::path(get, path = "/health/live", tag = "Server", security(()), responses((status = 200, description = "The server is running.", body = String)))]
-async fn live() -> &'static str {
+#[utoipa::path(get, path = "/health/live", tag = "Server", operation_id = "live", security(()), responses((status = 200, description = "The server is running.", body = String)))]
+async fn report_liveness() -> &'static str {
     "live\n"
 }
 
 /// For load balancers: whether the store can be read.
-#[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
-async fn ready(State(access): State<Arc<AccessService>>) -> Result<&'static str, StatusCode> {
+#[utoipa::path(get, path = "/health/ready", tag = "Server", operation_id = "ready", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
+async fn report_readiness(State(access): State<Arc<AccessService>>) -> Result<&'static str, StatusCode> {
     access.is_ready().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Returns this OpenAPI description.
-#[utoipa::path(get, path = "/openapi.json", tag = "Server", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
-async fn description(State(state): RouteState) -> Response {
+#[utoipa::path(get, path = "/openapi.json", tag = "Server", operation_id = "description", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
+async fn serve_openapi_description(State(state): RouteState) -> Response {
     Json(&state.description).into_response()
 }

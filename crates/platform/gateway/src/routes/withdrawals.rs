@@ -52,10 +52,14 @@ pub(super) struct Withdrawal {
 
 /// Withdraws an object of the caller's organisation: every hub stops serving it.
 #[utoipa::path(
-    post, path = "/withdrawals", tag = "Withdrawals", request_body = NewWithdrawal,
+    post, path = "/withdrawals", tag = "Withdrawals", operation_id = "add", request_body = NewWithdrawal,
     responses((status = 200, description = "It is withdrawn. Repeating the request changes nothing.", body = Withdrawal))
 )]
-pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) -> Result<Json<Withdrawal>, HttpError> {
+pub(super) async fn create_withdrawal(
+    State(state): RouteState,
+    caller: Caller,
+    body: Body,
+) -> Result<Json<Withdrawal>, HttpError> {
     let started = Instant::now();
     if !caller.may_write() {
         return Err(HttpError::forbidden(

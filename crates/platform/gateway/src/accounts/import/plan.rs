@@ -137,17 +137,27 @@ impl<'a> AccountImporter<'a> {
                 continue;
             }
 
-            // A later row may repeat a value, but not change it. To find out, keep a copy of the account, set the
-            // field, and compare.
-            let earlier = first_line.map(|line| (line, account.clone()));
-            self.set_field(account, cell).map_err(|error| cell.row_error(error))?;
-            if let Some((line, before)) = earlier
-                && before != *account
-            {
-                return Err(cell.row_error(format!("line {line} has the same account with another value")));
+            match first_line {
+                Some(line) => self.set_field_rejecting_change(account, cell, line)?,
+                None => self.set_field(account, cell).map_err(|error| cell.row_error(error))?,
             }
         }
         Ok(assets)
+    }
+
+    /// Applies a cell of an account's later row, which may repeat the value from `line` but not change it.
+    fn set_field_rejecting_change(
+        &self,
+        account: &mut Account,
+        cell: AccountImportCell<'_>,
+        line: usize,
+    ) -> Result<(), RowError> {
+        let before = account.clone();
+        self.set_field(account, cell).map_err(|error| cell.row_error(error))?;
+        if before != *account {
+            return Err(cell.row_error(format!("line {line} has the same account with another value")));
+        }
+        Ok(())
     }
 
     /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
