@@ -93,30 +93,32 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
 
 const RANGES_MAX: usize = 5;
 
-/// Formats positions as ranges, such as `0-3,7`. A long list is shortened in the middle.
+/// Formats positions as ranges, such as `#0-3,#7`. A long list is shortened in the middle.
 pub fn format_position_ranges(positions: &[usize]) -> String {
-    let mut spans: Vec<(usize, usize)> = Vec::new();
-    for position in positions {
-        match spans.last_mut() {
-            Some((_, end)) if *end + 1 == *position => *end = *position,
-            _ => spans.push((*position, *position)),
+    let ranges = group_consecutive_positions(positions);
+    match ranges.as_slice() {
+        [first, second, .., last] if ranges.len() > RANGES_MAX => {
+            let [first, second, last] = [first, second, last].map(format_range);
+            format!("{first},{second},..,{last} ({} units)", positions.len())
         }
+        ranges => ranges.iter().map(format_range).collect::<Vec<_>>().join(","),
     }
+}
 
-    let format_span =
-        |(from, to): &(usize, usize)| if from == to { format!("#{from}") } else { format!("#{from}-{to}") };
-    match spans.as_slice() {
-        [first, second, .., last] if spans.len() > RANGES_MAX => {
-            format!(
-                "{},{},..,{} ({} units)",
-                format_span(first),
-                format_span(second),
-                format_span(last),
-                positions.len()
-            )
+/// Returns the first and last position of each run of consecutive ones.
+fn group_consecutive_positions(positions: &[usize]) -> Vec<(usize, usize)> {
+    let mut ranges: Vec<(usize, usize)> = Vec::new();
+    for &position in positions {
+        match ranges.last_mut() {
+            Some((_, end)) if *end + 1 == position => *end = position,
+            _ => ranges.push((position, position)),
         }
-        spans => spans.iter().map(format_span).collect::<Vec<_>>().join(","),
     }
+    ranges
+}
+
+fn format_range((from, to): &(usize, usize)) -> String {
+    if from == to { format!("#{from}") } else { format!("#{from}-{to}") }
 }
 
 #[cfg(test)]
