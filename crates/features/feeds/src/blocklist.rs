@@ -152,12 +152,12 @@ fn parse_kinds(list: Option<&str>) -> Result<Vec<String>, HttpError> {
 /// Contains the currently valid detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without benign values and reported
 /// false positives. `X-TLP` has the strictest label. `X-Waiting-Count` counts new values that await an operator's approval. If the
 /// list is empty, `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
-#[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(BlockListParams), responses(
+#[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", operation_id = "text", params(BlockListParams), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
     (status = 304, description = "The list matches `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn text(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
+pub(crate) async fn serve_text_list(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
     serve_block_list(lists, request, BlockListSyntax::Text).await
 }
 

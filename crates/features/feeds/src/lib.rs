@@ -65,10 +65,10 @@ impl FeedsGateway {
 
 fn routes() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new()
-        .routes(routes!(blocklist::text))
+        .routes(routes!(blocklist::serve_text_list))
         .routes(routes!(blocklist::serve_rpz_list))
         .routes(routes!(blocklist::serve_suricata_list))
-        .routes(routes!(editions::upload::post))
+        .routes(routes!(editions::upload::publish_edition))
         .routes(routes!(rules::serve_sigma_rules))
         .routes(routes!(rules::serve_yara_rules))
         .routes(routes!(files::list))

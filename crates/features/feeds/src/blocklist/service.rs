@@ -90,12 +90,7 @@ impl BlockLists {
         let inputs = self.load_refresh_inputs(&shared_reader)?;
         let guard = inputs.guard.clone();
 
-        // Catch up with the store. If anything has changed, the cached lists are outdated.
-        let previous_digest = view.digest;
-        view.refresh(&inputs)?;
-        if view.digest != previous_digest {
-            self.cache.drop_lists(client, previous_digest);
-        }
+        self.refresh_view_and_drop_outdated_lists(view, &inputs)?;
 
         // A full view drops old objects. Refuse a request that reaches back to them, as its list would be
         // incomplete.
@@ -115,6 +110,20 @@ impl BlockLists {
             self.record_first_use(now)?;
         }
         Ok(list)
+    }
+
+    /// Brings `view` up to date with the store. If that changes it, drops the cached lists that were built from it.
+    fn refresh_view_and_drop_outdated_lists(
+        &self,
+        view: &mut BlockListView,
+        inputs: &ViewRefreshInputs<'_>,
+    ) -> Result<(), ServiceError> {
+        let previous_digest = view.digest;
+        view.refresh(inputs)?;
+        if view.digest != previous_digest {
+            self.cache.drop_lists(&inputs.reader.principal().client, previous_digest);
+        }
+        Ok(())
     }
 
     /// Whether PAP excludes a value that matches `filter` and that the reader may read.

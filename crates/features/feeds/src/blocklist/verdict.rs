@@ -188,8 +188,11 @@ fn find_static_exclusion<S>(
         return Some(Outcome::UnsafeWithoutScheme);
     }
 
-    // When a hub suddenly adds very many values, its reports wait for the operator to accept or reject them. At
-    // least one report must be neither rejected nor waiting.
+    find_growth_limit_exclusion(candidates)
+}
+
+/// Excludes a value if each of its reports exceeded its hub's daily limit, and is rejected or awaits an operator.
+fn find_growth_limit_exclusion<S>(candidates: &[Candidate<'_, S>]) -> Option<Outcome> {
     if candidates.iter().all(|candidate| candidate.listing_status == ListingStatus::Rejected) {
         return Some(Outcome::Rejected);
     }

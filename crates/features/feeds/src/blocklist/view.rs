@@ -84,9 +84,7 @@ impl BlockListView {
         self.update_false_positives(inputs)?;
 
         let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
-        // If the view is full, a withdrawal can make room for objects that did not fit, which only a full pass finds.
-        let is_gone = |uuid: &ObjectUuid| !matches!(reader.current_handle(uuid), Ok(Some(_)));
-        let changed = changed.filter(|changed| self.complete_since == 0 || !changed.iter().any(is_gone));
+        let changed = changed.filter(|changed| !self.has_room_for_dropped_objects(inputs, changed));
 
         self.needs_recompute |= !self.stale.is_empty()
             || self.decisions.revision != decisions.revision
@@ -99,6 +97,12 @@ impl BlockListView {
 
         self.checkpoint = Some(checkpoint);
         Ok(())
+    }
+
+    /// Whether the view was full and one of the `changed` objects is gone. Only a full pass finds those that now fit.
+    fn has_room_for_dropped_objects(&self, inputs: &ViewRefreshInputs<'_>, changed: &BTreeSet<ObjectUuid>) -> bool {
+        let is_gone = |uuid: &ObjectUuid| !matches!(inputs.reader.current_handle(uuid), Ok(Some(_)));
+        self.complete_since != 0 && changed.iter().any(is_gone)
     }
 
     /// Adopts the current false positives, and marks the objects that their changes affect as stale.
@@ -161,12 +165,7 @@ impl BlockListView {
         let mut is_changed = false;
 
         // Work in batches. Taking one fails if the request has been cancelled.
-        loop {
-            let mut batch = take_batch(&mut handles, inputs)?;
-            if batch.is_empty() {
-                break;
-            }
-
+        while let Some(mut batch) = take_batch(&mut handles, inputs)? {
             // Load the objects that are recent enough for this view, and strike them off the outdated set.
             batch.retain(|handle| handle.stored.0 >= self.complete_since);
             inputs.tables.for_each_table(inputs.reader, batch, |handle, table| {
@@ -243,15 +242,15 @@ impl BlockListView {
     }
 }
 
-/// Takes the next handles from a scan. An empty batch means that the scan is complete.
+/// Takes the next handles from a scan. Returns `None` once the scan is complete.
 fn take_batch(
     handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
     inputs: &ViewRefreshInputs<'_>,
-) -> Result<Vec<ObjectHandle>, ServiceError> {
+) -> Result<Option<Vec<ObjectHandle>>, ServiceError> {
     let batch = handles.take(BATCH).collect::<Result<Vec<_>, _>>()?;
     // A cancelled scan ends early, and must not be taken for a complete one.
     inputs.check_cancelled()?;
-    Ok(batch)
+    Ok(if batch.is_empty() { None } else { Some(batch) })
 }
 
 fn memory_weight(part: &BlockListObject) -> usize {

@@ -12,6 +12,7 @@ use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::feed::FeedPublisher;
 use cresset_hub::publish::intake::EDITION_RENEWAL_S;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_protocol::diagnostic::Problem;
 
 use super::config::{LIST_BYTES_MAX, ListSourceConfig};
@@ -55,10 +56,7 @@ impl Connector for ListConnector {
         let response = self.publisher.publish_list(FeedPublisher::Connector, download.body, query).await?;
 
         // Tell the operator if policy has kept the list from all other hubs.
-        let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref());
-        if let Some(unreleased) = unreleased {
-            let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
-            let problem = Problem::hinted(format!("no other hub gets the list: {}", unreleased.reason), hint);
+        if let Some(problem) = find_release_problem(&response) {
             self.handle.set_item_problem(Some(problem));
             return Ok(StepProgress::Idle);
         }
@@ -117,6 +115,13 @@ impl ListConnector {
             }
         }
     }
+}
+
+/// Explains why no other hub gets a published list, if that is so.
+fn find_release_problem(response: &PublishResponse) -> Option<Problem> {
+    let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref())?;
+    let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
+    Some(Problem::hinted(format!("no other hub gets the list: {}", unreleased.reason), hint))
 }
 
 /// Returns for how many seconds downloads may be conditional: they stop well before the edition needs renewal or

@@ -98,7 +98,7 @@ pub(crate) struct EditionReceipt {
         (status = 400, description = "It is not a list, it needs confirmation, or the feed was withdrawn. Nothing has changed.")
     )
 )]
-pub(crate) async fn post(
+pub(crate) async fn publish_edition(
     State(context): State<GatewayContext>,
     caller: Caller,
     Path(name): Path<String>,
