@@ -50,10 +50,11 @@ pub(super) async fn serve_collections(State(server): Server, TaxiiRequest { call
     get,
     path = "/taxii2/cti/collections/{collection}/",
     tag = "TAXII",
+    operation_id = "collection",
     params(("collection" = String, Path, description = "The collection's id or alias.", example = "all")),
     responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn collection(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn serve_collection(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     Ok(json_response(
         StatusCode::OK,
         &collection_to_json(&server.find_collection(&request.caller, &request.collection)?, &request.caller),

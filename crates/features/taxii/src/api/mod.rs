@@ -21,12 +21,12 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<TaxiiServerState>> {
         routes!(discovery::serve_discovery),
         routes!(discovery::serve_api_root),
         routes!(discovery::serve_collections),
-        routes!(discovery::collection),
-        routes!(objects::manifest),
-        routes!(objects::list, writes::add),
-        routes!(objects::one, writes::delete),
-        routes!(objects::versions),
-        routes!(writes::status),
+        routes!(discovery::serve_collection),
+        routes!(objects::serve_manifest),
+        routes!(objects::list_objects, writes::add_objects),
+        routes!(objects::serve_object, writes::delete_object),
+        routes!(objects::list_object_versions),
+        routes!(writes::serve_request_status),
     ];
 
     let mut router = OpenApiRouter::new();

@@ -14,7 +14,6 @@ use utoipa::IntoParams;
 use super::media::{TaxiiErrorResponses, TaxiiRequest, raw_json_response};
 use super::{Server, TaxiiServerState, not_found_error};
 use crate::read::{CollectionPage, PagedObject, TaxiiFilter, VersionFilter};
-use crate::time::UnixMicros;
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
 #[derive(IntoParams)]
@@ -82,10 +81,11 @@ struct ObjectMatchParams {
     get,
     path = "/taxii2/cti/collections/{collection}/objects/",
     tag = "TAXII",
+    operation_id = "list",
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn list(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn list_objects(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     search_collection(&server, request, render_envelope).await
 }
 
@@ -94,10 +94,11 @@ pub(super) async fn list(State(server): Server, request: TaxiiRequest) -> Result
     get,
     path = "/taxii2/cti/collections/{collection}/manifest/",
     tag = "TAXII",
+    operation_id = "manifest",
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn manifest(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn serve_manifest(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     let record = |found: PagedObject<'_>| {
         let id = &found.object.id;
         let added = found.added.to_string();
@@ -112,10 +113,11 @@ pub(super) async fn manifest(State(server): Server, request: TaxiiRequest) -> Re
     get,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
+    operation_id = "one",
     params(ObjectPathParams, TaxiiPagingParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn one(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn serve_object(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
     respond_with_object(&server, request, filter, render_envelope).await
 }
@@ -125,10 +127,11 @@ pub(super) async fn one(State(server): Server, request: TaxiiRequest) -> Result<
     get,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/versions/",
     tag = "TAXII",
+    operation_id = "versions",
     params(ObjectPathParams, TaxiiPagingParams),
     responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn versions(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn list_object_versions(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     let mut filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::all())?;
     filter.versions = VersionFilter::all();
     let render = |page: CollectionPage| {
@@ -186,26 +189,33 @@ fn render_envelope(page: CollectionPage) -> Response {
     render_page(&page, "objects", page.objects().map(|found| &found.object.json))
 }
 
-/// Renders a page with its JSON `items` under `key`. Omits the key if there are none, since TAXII forbids empty lists.
+/// Renders a page with its JSON `items` under `key`, and headers that say when its first and last object were
+/// added.
 fn render_page(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
+    let mut response = raw_json_response(StatusCode::OK, render_page_json(page, key, items));
+
+    // An empty page reports the time at which the next one starts.
+    for (name, object) in [(ADDED_FIRST, page.objects().next()), (ADDED_LAST, page.objects().next_back())] {
+        let Some(added) = object.map(|object| object.added).or(page.next) else { continue };
+        if let Ok(value) = HeaderValue::try_from(added.to_string()) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    response
+}
+
+/// Writes the body of a page. Omits `key` if there are no items, since TAXII forbids empty lists.
+fn render_page_json(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> String {
     let mut json = match page.next {
         Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.to_key()),
         None => r#"{"more":false"#.to_owned(),
     };
+
     let opening = format!(r#","{key}":["#);
     for (number, item) in items.enumerate() {
         json.push_str(if number == 0 { &opening } else { "," });
         json.push_str(item.as_ref());
     }
     json.push_str(if page.is_empty() { "}" } else { "]}" });
-
-    let mut response = raw_json_response(StatusCode::OK, json);
-    let added = |found: Option<PagedObject<'_>>| found.map(|found| found.added).or(page.next);
-    let header = |time: UnixMicros| HeaderValue::try_from(time.to_string()).ok();
-    for (name, time) in [(ADDED_FIRST, added(page.objects().next())), (ADDED_LAST, added(page.objects().next_back()))] {
-        if let Some(value) = time.and_then(header) {
-            response.headers_mut().insert(name, value);
-        }
-    }
-    response
+    json
 }

@@ -24,11 +24,12 @@ use crate::write::{ENVELOPE_BYTES_MAX, Envelope, StatusResource};
     post,
     path = "/taxii2/cti/collections/{collection}/objects/",
     tag = "TAXII",
+    operation_id = "add",
     params(CollectionPathParams),
     request_body(content = Value, content_type = "application/taxii+json;version=2.1"),
     responses((status = 202, description = "The objects are stored, except for the failures.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
-pub(super) async fn add(
+pub(super) async fn add_objects(
     State(server): Server,
     request: TaxiiRequest,
     headers: HeaderMap,
@@ -68,10 +69,11 @@ pub(super) async fn add(
     get,
     path = "/taxii2/cti/status/{id}/",
     tag = "TAXII",
+    operation_id = "status",
     params(("id" = String, Path, description = "Id of the status.")),
     responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
-pub(super) async fn status(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn serve_request_status(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     run_write_to_completion(move || {
         let status = request.id.parse().map_or(Ok(None), |id| server.statuses.get(request.caller.id, id))?;
         Ok(json_response(StatusCode::OK, &status.ok_or_else(|| not_found_error("status"))?))
@@ -85,10 +87,11 @@ pub(super) async fn status(State(server): Server, request: TaxiiRequest) -> Resu
     delete,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
+    operation_id = "delete",
     params(ObjectPathParams, VersionMatchParams),
     responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
-pub(super) async fn delete(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
+pub(super) async fn delete_object(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     check_writable(&server, &request)?;
     let started = Instant::now();
     let shared = server.clone();
@@ -112,7 +115,7 @@ pub(super) async fn delete(State(server): Server, request: TaxiiRequest) -> Resu
     Err(error)
 }
 
-/// Runs a write on a blocking thread, and finishes it even if the client disconnects.
+/// Runs `work` on a blocking thread, and finishes it even if the client disconnects.
 async fn run_write_to_completion<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {

@@ -91,9 +91,7 @@ impl PollCursor {
         let RemotePage { body, objects, more, next, first, last } = page;
 
         // If the server reuses one `next` token for all pages, a loop can only be detected by repeated content.
-        let mut hasher = DefaultHasher::new();
-        body.hash(&mut hasher);
-        let page_hash = hasher.finish();
+        let page_hash = hash_page(&body);
         if self.previous.replace(page_hash) == Some(page_hash) {
             return Err("the server sends the same page again and again");
         }
@@ -133,4 +131,10 @@ impl PollCursor {
         // If the whole page has one timestamp, further objects with that time cannot be requested.
         self.gap = if first == last && objects > 1 { last } else { None };
     }
+}
+
+fn hash_page(body: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    body.hash(&mut hasher);
+    hasher.finish()
 }

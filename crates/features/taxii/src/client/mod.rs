@@ -185,27 +185,37 @@ impl Poller {
         stored.and_then(|()| self.status())
     }
 
+    /// Polls once and saves the progress. The inner result is that of the poll; the outer error is one of the
+    /// store.
     async fn poll_once(&self, from_start: bool) -> Result<Result<(), ConnectorFailure>, StoreError> {
         let mut state = self.status()?.state;
-        // Take the interrupted poll's cursor, so that a cancelled poll restarts from the stored position.
-        let mut interrupted = self.interrupted.lock().take();
-        if from_start {
-            state.added_after = None;
-            state.resume = None;
-            interrupted = None;
-        }
-
-        let mut cursor = interrupted.unwrap_or_else(|| state.to_cursor());
-        if cursor.next.is_some() && self.hub.now().0.saturating_sub(cursor.received) > NEXT_AGE_MAX_S {
-            state.resume = None;
-            cursor = state.to_cursor();
-        }
+        let cursor = self.take_starting_cursor(&mut state, from_start);
 
         self.handle.set_item_problem(None);
         let outcome = self.import_pages(&mut state, cursor).await.map_err(|error| error.failure);
         state.error = outcome.as_ref().err().map(|failure| failure.problem.clone());
         state.polled = Some(self.hub.now().0);
         self.save(&state).map(|()| outcome)
+    }
+
+    /// Returns where a poll begins, and clears the positions in `state` that no longer apply.
+    fn take_starting_cursor(&self, state: &mut PollState, from_start: bool) -> PollCursor {
+        // Take the interrupted poll's cursor, so that a cancelled poll restarts from the stored position.
+        let interrupted = self.interrupted.lock().take();
+        if from_start {
+            state.added_after = None;
+            state.resume = None;
+            return state.to_cursor();
+        }
+
+        let cursor = interrupted.unwrap_or_else(|| state.to_cursor());
+        let is_token_expired =
+            cursor.next.is_some() && self.hub.now().0.saturating_sub(cursor.received) > NEXT_AGE_MAX_S;
+        if is_token_expired {
+            state.resume = None;
+            return state.to_cursor();
+        }
+        cursor
     }
 
     /// Fetches and publishes the pages from `cursor` on. After a failure, decides where the next poll continues.
@@ -240,7 +250,7 @@ impl Poller {
         cause: PollErrorKind,
         pages_received: usize,
     ) -> Result<(), PollError> {
-        // Note when the failures began. Being throttled is no outage, however long it lasts.
+        // Note when the failures began. Being throttled is not an outage, however long it lasts.
         let now = self.hub.now().0;
         let failing_since = *state.failing_since.get_or_insert(now);
         let is_overdue = cause != PollErrorKind::Throttled && now >= failing_since.saturating_add(INCOMPLETE_WAIT_S);

@@ -167,17 +167,26 @@ impl<'a> StixReadSession<'a> {
         collection: &Collection,
     ) -> Result<bool, StoreError> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
-
-        // A version is a timestamp. An object without one takes the time at which it was added.
         let added = holder.slot.date_added(position);
-        let version = object.time.unwrap_or_else(|| added.to_timestamp());
 
         // `None` means that somebody else owns the id, and has published no identical copy.
         let Some(rivals) = self.find_competing_documents(holder, object, others)? else { return Ok(false) };
 
         // Compare the object with its own document, and then with the other documents that have its id.
-        let mut comparison = CopyComparison { holder, object, added, collection, has_older: false, has_newer: false };
-        for other in select_documents_to_compare(holder, &rivals, versions) {
+        let comparison = CopyComparison { holder, object, added, collection, has_older: false, has_newer: false };
+        self.is_preferred_copy(comparison, document, &rivals, versions)
+    }
+
+    /// Whether the compared object has a requested version, and no copy in `document` or `rivals` supersedes it.
+    fn is_preferred_copy(
+        &mut self,
+        mut comparison: CopyComparison<'_>,
+        document: &Arc<StixDocumentView>,
+        rivals: &[Rc<VisibleDocument>],
+        versions: &VersionFilter,
+    ) -> Result<bool, StoreError> {
+        let holder = comparison.holder;
+        for other in select_documents_to_compare(holder, rivals, versions) {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open_document(other)? };
             if let Some(opened) = &opened {
                 // Another copy of this very version is served instead.
@@ -188,7 +197,7 @@ impl<'a> StixReadSession<'a> {
             }
 
             // A request for the first or last version rules the object out once an older or newer one is found.
-            if !versions.matches(version, comparison.has_older, comparison.has_newer) {
+            if !comparison.is_version_requested(versions) {
                 return Ok(false);
             }
         }
@@ -246,6 +255,13 @@ impl CopyComparison<'_> {
         if let Some((_, newest)) = opened.find_versions(&object.id).next_back() {
             self.has_newer |= self.is_relevant(other, newest) && newest.time > object.time;
         }
+    }
+
+    /// Whether `versions` asks for the object, given the other versions found so far.
+    fn is_version_requested(&self, versions: &VersionFilter) -> bool {
+        // A version is a timestamp. An object without one takes the time at which it was added.
+        let version = self.object.time.unwrap_or_else(|| self.added.to_timestamp());
+        versions.matches(version, self.has_older, self.has_newer)
     }
 
     /// Returns whether a copy counts. In another document, it must belong to the collection.

@@ -26,6 +26,26 @@ pub(crate) struct ServedStixObject {
 }
 
 impl ServedStixObject {
+    /// Prepares a converted object for serving. `indexed` has the UUIDs under which the catalog knows its document.
+    fn new(converted: StixObject, indexed: &HashSet<ObjectUuid>) -> Self {
+        let StixObject { id, spec_version, version, marking, json, .. } = converted;
+        Self {
+            is_derived: parse_stix_uuid(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
+            time: version.as_deref().and_then(|version| version.parse().ok()),
+            id: id.into(),
+            spec_version,
+            version: version.map(Into::into),
+            marking,
+            json: json.into(),
+        }
+    }
+
+    /// The memory that the object uses, including its entry in the index by id.
+    fn memory_bytes(&self) -> usize {
+        let text_bytes = self.id.len() + self.json.len() + self.version.as_deref().map_or(0, str::len);
+        size_of::<Self>() + size_of::<usize>() + text_bytes
+    }
+
     pub(super) fn type_name(&self) -> &str {
         self.id.rsplit_once("--").map_or("", |(name, _)| name)
     }
@@ -49,29 +69,19 @@ pub(crate) struct StixDocumentView {
 }
 
 impl StixDocumentView {
-    /// Converts the visible part of a document to STIX. Logs an error and returns `None` if that fails.
+    /// Converts the visible part of a document to STIX. Logs a warning and returns `None` if that fails.
     pub(crate) fn from_view(formats: &Formats, view: &VerifiedView) -> Option<Self> {
         let uuid = view.share().uuid;
         let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "cannot convert an object to STIX");
         let converted = to_stix(formats, view).inspect_err(warn).ok()?.objects;
 
         let indexed: HashSet<ObjectUuid> = view.units().iter().filter_map(|unit| unit.uuid).chain([uuid]).collect();
-        let object = |StixObject { id, spec_version, version, marking, json, .. }| ServedStixObject {
-            is_derived: parse_stix_uuid(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
-            time: version.as_deref().and_then(|version| version.parse().ok()),
-            id: id.into(),
-            spec_version,
-            version: version.map(Into::into),
-            marking,
-            json: json.into(),
-        };
-        let objects: Vec<ServedStixObject> = converted.into_iter().map(object).collect();
+        let objects: Vec<_> = converted.into_iter().map(|object| ServedStixObject::new(object, &indexed)).collect();
 
         let mut by_id: Vec<usize> = (0..objects.len()).collect();
         by_id.sort_by_key(|position| objects.get(*position).map(|object| (&object.id, object.time)));
 
-        let text = |one: &ServedStixObject| one.id.len() + one.json.len() + one.version.as_deref().map_or(0, str::len);
-        let bytes = objects.iter().map(|one| size_of::<ServedStixObject>() + size_of::<usize>() + text(one)).sum();
+        let bytes = objects.iter().map(ServedStixObject::memory_bytes).sum();
         Some(Self { objects, by_id, bytes })
     }
 

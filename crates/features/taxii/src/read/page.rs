@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_hub::access::{AccessAction, Query, SearchTerm};
-use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
@@ -78,15 +77,16 @@ impl CollectionPage {
         }
 
         // Never split objects with the same `date_added` across pages, or a client paging by time would miss some.
-        let end = self.objects.last().map(|(.., last)| *last).filter(|last| *last != added);
-
+        let boundary = self.objects.last().map(|(.., last)| *last).filter(|last| *last != added);
         let is_full = self.objects.len() >= limit || self.bytes > PAGE_BYTES_MAX;
-        self.next = if is_full { end } else { None };
-        if self.next.is_none() {
-            self.bytes += json.len();
-            self.objects.push((document.clone(), position, added));
+        self.next = if is_full { boundary } else { None };
+        if self.next.is_some() {
+            return false;
         }
-        self.next.is_none()
+
+        self.bytes += json.len();
+        self.objects.push((document.clone(), position, added));
+        true
     }
 }
 
@@ -97,6 +97,14 @@ struct PageBuilder<'s> {
     by_id: HashMap<&'s str, VisibleDocuments>,
     page: CollectionPage,
     began: Instant,
+}
+
+impl PageBuilder<'_> {
+    /// How many objects to examine next: at least one more than fits, to learn whether there is a next page.
+    fn next_batch_size(&self) -> usize {
+        let room = self.filter.limit.saturating_sub(self.page.objects.len());
+        (room + 1).max(LOOKUPS_MIN)
+    }
 }
 
 impl StixReadSession<'_> {
@@ -145,17 +153,12 @@ impl StixReadSession<'_> {
         Ok(())
     }
 
+    /// Fills the page from the documents that have a requested id, in the order in which they were added.
     fn add_requested_ids(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
-        let TaxiiFilter { ids, versions, after, .. } = search.filter;
-        let is_history = versions.all || versions.first || !versions.exact.is_empty();
+        let TaxiiFilter { ids, after, .. } = search.filter;
         let mut by_date = BTreeMap::new();
         for id in ids {
-            let holders = self.find_documents_with_id(id)?;
-            let mut holders = self.sort_owner_first(id, holders)?;
-            holders.truncate(HOLDERS_MAX);
-            if !is_history {
-                holders = self.select_newest_documents(search.collection, id, holders)?;
-            }
+            let holders = self.select_documents_for_id(id, search)?;
             by_date.extend(holders.iter().map(|holder| (holder.slot.last, holder.clone())));
             search.by_id.insert(id, holders);
         }
@@ -166,6 +169,17 @@ impl StixReadSession<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Selects a bounded number of documents from which to serve `id`, those of its owner first.
+    fn select_documents_for_id(&mut self, id: &str, search: &PageBuilder<'_>) -> Result<VisibleDocuments, StoreError> {
+        let holders = self.find_documents_with_id(id)?;
+        let mut holders = self.sort_owner_first(id, holders)?;
+        holders.truncate(HOLDERS_MAX);
+
+        let versions = &search.filter.versions;
+        let needs_history = versions.all || versions.first || !versions.exact.is_empty();
+        if needs_history { Ok(holders) } else { self.select_newest_documents(search.collection, id, holders) }
     }
 
     /// The first `COMPARED_MAX` documents that have a copy of `id` in the collection.
@@ -204,7 +218,13 @@ impl StixReadSession<'_> {
     }
 
     /// Remembers the generated ids in a served object (its own and its references), so that the account can look them up.
-    fn remember_generated_ids(&self, object: &ServedStixObject, document: &StixDocumentView, uuid: ObjectUuid) {
+    fn remember_generated_ids(&self, object: &ServedStixObject, document: &StixDocumentView, slot: TimelineSlot) {
+        // Only conversion generates ids, as for the objects of a MISP event.
+        if slot.is_stix && !object.is_derived {
+            return;
+        }
+
+        let uuid = slot.document;
         let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.find_versions(id));
         for (_, derived) in named.filter(|(_, object)| object.is_derived) {
             self.library.hints.insert(self.library.hint_key(self.reader.principal().account, &derived.id), uuid);
@@ -214,39 +234,48 @@ impl StixReadSession<'_> {
     /// Adds the matching STIX objects of one stored document (`holder`) to a page of TAXII results. When the page
     /// is full or time has run out, `builder.page.next` is set to where the next page starts.
     fn add_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
-        let PageBuilder { collection, filter, began, .. } = *builder;
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
-        // The document's slot gives each of its objects the `date_added` by which clients page. Skip the objects
-        // that earlier pages have covered, and those that the request excludes.
-        let slot = holder.slot;
-        let start = holder.slot.position_after(filter.after);
-        let objects = document.objects.iter().enumerate().skip(start);
-        let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
-
-        // An object may also be in other documents, and is served only once. Work in batches, so that those copies
-        // can be looked up together.
-        let mut has_red_object = false;
-        while builder.page.next.is_none() {
-            // One more than fits, to learn whether there is a next page.
-            let room = filter.limit.saturating_sub(builder.page.objects.len()) + 1;
-            let batch: Vec<(usize, &ServedStixObject)> = matching.by_ref().take(room.max(LOOKUPS_MIN)).collect();
-            if batch.is_empty() {
-                break;
-            }
-            has_red_object |= self.add_objects(holder, &document, &batch, builder)?;
-        }
+        // Skip the objects that earlier pages have covered.
+        let start = holder.slot.position_after(builder.filter.after);
+        let has_red_object = self.add_matching_objects(holder, &document, start, builder)?;
 
         // Every read of the most sensitive data (TLP:RED) must be logged.
         if has_red_object {
-            self.reader.record_access(AccessAction::Read, &slot.document)?;
+            self.reader.record_access(AccessAction::Read, &holder.slot.document)?;
         }
 
         // If the search has taken too long, end the page here and let the client ask for the rest.
-        if builder.page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
-            builder.page.next = Some(slot.date_added(document.objects.len() - 1));
+        let has_advanced = start < document.objects.len();
+        if builder.page.next.is_none() && has_advanced && builder.began.elapsed() > PAGE_TIME_MAX {
+            builder.page.next = Some(holder.slot.date_added(document.objects.len() - 1));
         }
         Ok(())
+    }
+
+    /// Adds the requested objects of `document` from position `start` on, until the page is full. Returns whether any
+    /// added object is TLP:RED.
+    fn add_matching_objects(
+        &mut self,
+        holder: &VisibleDocument,
+        document: &Arc<StixDocumentView>,
+        start: usize,
+        builder: &mut PageBuilder<'_>,
+    ) -> Result<bool, StoreError> {
+        let PageBuilder { collection, filter, .. } = *builder;
+        let objects = document.objects.iter().enumerate().skip(start);
+        let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
+
+        // Work in batches, so that the objects' copies in other documents can be looked up together.
+        let mut has_red_object = false;
+        while builder.page.next.is_none() {
+            let batch: Vec<_> = matching.by_ref().take(builder.next_batch_size()).collect();
+            if batch.is_empty() {
+                break;
+            }
+            has_red_object |= self.add_objects(holder, document, &batch, builder)?;
+        }
+        Ok(has_red_object)
     }
 
     /// Adds STIX objects to a page of TAXII results, until it is full. `batch` has the candidates with their
@@ -280,17 +309,9 @@ impl StixReadSession<'_> {
             }
 
             // This fails if the page has the same object already, or turns out to be full.
-            let has_fitted = page.try_add_object(document, position, slot.date_added(position), filter.limit);
-            if !has_fitted {
-                continue;
-            }
-
-            has_red_object |= object.marking.tlp == Tlp::Red;
-
-            // The hub has generated this object, for example from a MISP event. Remember its document, so that a
-            // later request for its id can find it.
-            if object.is_derived || !slot.is_stix {
-                self.remember_generated_ids(object, document, slot.document);
+            if page.try_add_object(document, position, slot.date_added(position), filter.limit) {
+                has_red_object |= object.marking.tlp == Tlp::Red;
+                self.remember_generated_ids(object, document, slot);
             }
         }
         Ok(has_red_object)

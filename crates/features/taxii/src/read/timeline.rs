@@ -255,7 +255,7 @@ impl Timeline {
     }
 }
 
-/// Stores a slot under its date and under its document.
+/// Adds to `writes` the rows that store a slot under its date and under its document.
 fn write_slot(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut TimelineWrites) {
     let row = codec::encode(slot);
     writes.push((date_key(slot), Some(row.clone())));

@@ -75,22 +75,32 @@ impl TaxiiWriter {
         // For a review, treat the account as one that may not publish.
         let account = &Account { publishes: account.publishes && !needs_review, ..account.clone() };
 
-        // Some errors show only when the objects are stored. In that case, drop those at fault and try once more.
-        let mut attempt = self.store_validated_objects(account, &reader, &validation);
-        if is_invalid_input_error(&attempt) {
-            self.refuse_invalid(&mut validation);
-            attempt = self.store_validated_objects(account, &reader, &validation);
+        let receipt = self.store_or_refuse_objects(account, &reader, &mut validation)?;
+        Ok(AddObjectsResult { requested, failures: validation.failures, ..receipt })
+    }
+
+    /// Stores the objects that have passed validation so far, and refuses those that then prove to be invalid.
+    fn store_or_refuse_objects(
+        &self,
+        account: &Account,
+        reader: &Reader<'_>,
+        validation: &mut EnvelopeValidation<'_>,
+    ) -> Result<AddObjectsResult> {
+        let first_attempt = self.store_validated_objects(account, reader, validation);
+        if !is_invalid_input_error(&first_attempt) {
+            return first_attempt;
         }
 
-        // If the rest is still invalid as a whole, every object fails with that reason.
-        let receipt = match attempt {
+        // Drop the objects at fault, and try once more.
+        self.refuse_invalid(validation);
+        match self.store_validated_objects(account, reader, validation) {
+            // The rest is still invalid as a whole, so every object fails with that reason.
             Err(error) if error.kind == ErrorKind::Invalid => {
                 validation.refuse_matching(|_| Some(&error.message));
-                AddObjectsResult::default()
+                Ok(AddObjectsResult::default())
             }
-            attempt => attempt?,
-        };
-        Ok(AddObjectsResult { requested, failures: validation.failures, ..receipt })
+            outcome => outcome,
+        }
     }
 
     /// Flags the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
@@ -140,19 +150,13 @@ impl TaxiiWriter {
     ) -> Result<AddObjectsResult> {
         // Compare with what the hub has. `changed` holds the ids among `added` that have an earlier version.
         let objects = admission.objects.as_slice();
-        let label = admission.label;
-        let statuses = self.compare_with_stored(reader, objects, label.is_some())?;
+        let statuses = self.compare_with_stored(reader, objects, admission.label.is_some())?;
         let SortedObjects { added, known, changed } = partition_by_status(objects, &statuses);
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
 
-        // Build the document. It repeats those known objects from which the new ones inherit sharing restrictions.
-        let is_new: Vec<bool> = statuses.iter().map(|status| *status != PostedStatus::Known).collect();
-
-        // Applying a default label takes the full preparation. Otherwise the document only needs a version number.
-        let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
-        let draft = self.build_draft(&account.organisation.uuid, &select_new_with_context(objects, &is_new), intake)?;
+        let draft = self.build_draft_of_new_objects(account, admission, &statuses)?;
 
         // Publish the document after the hub's usual delay (hold), or queue it for an operator if the account may
         // not publish.
@@ -167,6 +171,22 @@ impl TaxiiWriter {
 
         let document = Some(draft.uuid.hyphenated());
         Ok(AddObjectsResult { document, added, known, note, ..AddObjectsResult::default() })
+    }
+
+    /// Bundles the new objects with those known ones from which they inherit sharing restrictions.
+    fn build_draft_of_new_objects(
+        &self,
+        account: &Account,
+        admission: &EnvelopeValidation<'_>,
+        statuses: &[PostedStatus],
+    ) -> Result<DraftBundle> {
+        let is_new: Vec<bool> = statuses.iter().map(|status| *status != PostedStatus::Known).collect();
+        let objects = select_new_with_context(&admission.objects, &is_new);
+
+        // Applying a default label takes the full preparation. Otherwise the document only needs a version number.
+        let intake =
+            if admission.label.is_some() { IntakeSteps::Full(admission.label) } else { IntakeSteps::Numbering };
+        self.build_draft(&account.organisation.uuid, &objects, intake)
     }
 
     /// Logs the new document, and withdraws the versions that it restricts. It is stored already, so an error becomes a warning.
@@ -214,7 +234,7 @@ impl TaxiiWriter {
     ) -> Result<Vec<PostedStatus>, StoreError> {
         let mut session = StixReadSession::new(&self.library, reader)?;
 
-        // Look up all ids at once. The result has no entries for the objects that cannot be stored.
+        // Look up all ids at once. The result has no entries for the objects that the index has shown to be new.
         let stored = objects.iter().filter(|object| object.may_be_stored);
         let mut documents_by_object =
             session.find_documents_for_ids(stored.map(|object| object.detail.id.as_str()))?.into_iter();

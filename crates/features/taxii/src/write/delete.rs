@@ -27,6 +27,17 @@ struct OwnedStixDocument {
     pending: Option<(PendingLocation, DraftBundle)>,
 }
 
+impl OwnedStixDocument {
+    /// Returns the ids and versions of the selected objects, except for those that conversion has generated.
+    fn select_versions(
+        &self,
+        is_selected: &dyn Fn(&Self, &ServedStixObject) -> bool,
+    ) -> BTreeSet<(&str, Option<&str>)> {
+        let selected = self.visible.objects.iter().filter(|object| !object.is_derived && is_selected(self, object));
+        selected.map(|object| (&*object.id, object.version.as_deref())).collect()
+    }
+}
+
 /// The objects of a new document, as possible successors of earlier versions.
 struct Successors<'a> {
     document: &'a StixDocumentView,
@@ -246,13 +257,10 @@ impl TaxiiWriter {
         class: Class,
         reason: &str,
     ) -> Result<bool> {
-        // Find the ids and versions to remove from each document. Derived objects, whose ids come from conversion,
-        // are left out.
+        // Find the ids and versions to remove from each document.
         let mut affected = Vec::new();
         for document in documents {
-            let selected =
-                document.visible.objects.iter().filter(|object| !object.is_derived && is_selected(document, object));
-            let versions: BTreeSet<_> = selected.map(|object| (&*object.id, object.version.as_deref())).collect();
+            let versions = document.select_versions(&is_selected);
             if !versions.is_empty() {
                 affected.push((document, versions));
             }
@@ -322,8 +330,7 @@ impl TaxiiWriter {
         let view = self.load_unfiltered_view(document)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
 
-        let objects = Envelope::parse(&native)?.objects.into_iter().map(|object| object.get());
-        let remaining: Vec<&str> = objects.filter(|json| !is_among_versions(json, removed)).collect();
+        let remaining = list_remaining_objects(&native, removed)?;
         if remaining.is_empty() {
             return Ok(None);
         }
@@ -367,6 +374,12 @@ fn check_markings_kept(
     }
 
     Ok(())
+}
+
+/// Returns the JSON of each object in `bundle` whose id and version are not in `removed`.
+fn list_remaining_objects<'b>(bundle: &'b [u8], removed: &BTreeSet<(&str, Option<&str>)>) -> Result<Vec<&'b str>> {
+    let objects = Envelope::parse(bundle)?.objects.into_iter().map(|object| object.get());
+    Ok(objects.filter(|json| !is_among_versions(json, removed)).collect())
 }
 
 /// Whether the id and version of the object in `json` are in `versions`.

@@ -79,19 +79,29 @@ impl TaxiiWriter {
     ) -> Result<()> {
         let refused = admission.objects.iter().filter_map(&cause).count();
         let is_partly_refused = refused > 0 && refused < admission.objects.len();
-        let mut before = if is_partly_refused { Some(self.compute_markings(admission)) } else { None };
-        if before.as_ref().is_some_and(is_invalid_input_error) {
-            self.refuse_invalid(admission);
-            before = Some(self.compute_markings(admission));
+        if !is_partly_refused {
+            admission.refuse_matching(cause);
+            return Ok(());
         }
 
+        let before = self.compute_markings_refusing_unparsable(admission);
         admission.refuse_matching(cause);
-        let Some(before) = before else { return Ok(()) };
         match before.and_then(|before| self.refuse_objects_with_weakened_marking(&before, admission)) {
             Err(error) if error.kind == ErrorKind::Invalid => admission.refuse_matching(|_| Some(&error.message)),
             result => result?,
         }
         Ok(())
+    }
+
+    /// Computes the objects' markings. If invalid objects prevent that, refuses them and tries once more.
+    fn compute_markings_refusing_unparsable(&self, admission: &mut EnvelopeValidation<'_>) -> Result<StixDocumentView> {
+        let markings = self.compute_markings(admission);
+        if !is_invalid_input_error(&markings) {
+            return markings;
+        }
+
+        self.refuse_invalid(admission);
+        self.compute_markings(admission)
     }
 
     /// Rejects the objects whose marking is weaker than in `before`, such as a relationship that inherited a rejected victim's TLP.
