@@ -259,13 +259,18 @@ async fn read_directory(
     }
 
     let lines = changes.trim_start_matches('\u{feff}').lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
-    let listed = lines.map(|(line, number): (_, usize)| {
-        let fields =
-            line.rsplit_once(',').ok_or_else(|| Invalid(format!("line {number} of {url} is not FILE,TIME")))?;
-        let [file, updated] = [fields.0, fields.1].map(|field| field.trim().trim_matches('"'));
-        ListedAdvisory::new(&url, file, updated, &[], list.label())
-    });
+    let listed = lines.map(|(line, number)| parse_changes_line(line, number, &url, list));
     Ok(collect_valid_entries(listed, report))
+}
+
+/// Parses line `number` of the `changes.csv` at `url`.
+fn parse_changes_line(line: &str, number: usize, url: &Url, list: &AdvisoryList) -> Result<ListedAdvisory> {
+    let Some((file, updated)) = line.rsplit_once(',') else {
+        return Err(Invalid(format!("line {number} of {url} is not FILE,TIME")));
+    };
+
+    let [file, updated] = [file, updated].map(|field| field.trim().trim_matches('"'));
+    ListedAdvisory::new(url, file, updated, &[], list.label())
 }
 
 fn collect_valid_entries(

@@ -79,23 +79,22 @@ impl CsafFetcher {
 
         // Collect the verified files. A bad file is only reported, but an unavailable provider ends the run.
         let mut batch = AdvisoryBatch::default();
-        let mut outcome = Ok(());
         let mut outages_in_a_row = 0;
-        while let Some((document, file)) = downloads.next().await {
-            match document {
+        let outcome = loop {
+            let Some((download, file)) = downloads.next().await else { break Ok(()) };
+            match download {
                 Ok(document) => {
                     outages_in_a_row = 0;
                     self.add_to_batch(file, document, &mut batch, &mut report).await?;
                 }
                 Err(error) => {
-                    // The counter decides when to test whether the whole provider is down, or only this file.
-                    outcome = handle_failed_download(source, &file, error, &mut outages_in_a_row, &mut report).await
+                    let probe = handle_failed_download(source, &file, error, &mut outages_in_a_row, &mut report);
+                    if let Err(unavailable) = probe.await {
+                        break Err(unavailable);
+                    }
                 }
             }
-            if outcome.is_err() {
-                break;
-            }
-        }
+        };
 
         // Publish what was verified even if the run ended early.
         self.publish(batch, &mut report).await?;

@@ -127,14 +127,10 @@ impl<'a> RemoteProvider<'a> {
 
     pub(super) async fn download_and_verify(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
         let document = self.download(&file.url, DOCUMENT_BYTES_MAX).await?;
-        let check_may_lack = |what: &str| match self.config.allow_unsigned {
-            true => Ok(()),
-            false => Err(Invalid(format!("it has no {what}; set `allow_unsigned = true` to accept such advisories"))),
-        };
 
         match self.download_first_existing(&file.hashes).await? {
             Some(checksum) => check_hash(&document, &checksum)?,
-            None => check_may_lack("hash")?,
+            None => self.require_unsigned_allowed("hash")?,
         }
 
         match self.download_first_existing(std::slice::from_ref(&file.signature)).await? {
@@ -142,9 +138,17 @@ impl<'a> RemoteProvider<'a> {
                 openpgp::verify(&document, &signature, &self.certificates, now)
                     .map_err(|error| Invalid(error.to_string()))?;
             }
-            None => check_may_lack("signature")?,
+            None => self.require_unsigned_allowed("signature")?,
         }
         Ok(document)
+    }
+
+    /// Refuses an advisory that lacks `what`, its hash or signature, unless the operator allows that.
+    fn require_unsigned_allowed(&self, what: &str) -> Result<()> {
+        if self.config.allow_unsigned {
+            return Ok(());
+        }
+        Err(Invalid(format!("it has no {what}; set `allow_unsigned = true` to accept such advisories")))
     }
 
     async fn download_first_existing(&self, urls: &[Url]) -> Result<Option<Vec<u8>>> {

@@ -54,24 +54,28 @@ impl SigningKey {
 
     fn build_signature_packet(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
         let fingerprint = packet::fingerprint(&self.public);
-        let subpackets =
-            [&[5, CREATED][..], &time.to_be_bytes(), &[22, ISSUER_FINGERPRINT, 4], &fingerprint, extra_subpackets]
-                .concat();
-        let hashed = [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat();
+        let hashed = encode_hashed_fields(kind, time, &fingerprint, extra_subpackets);
 
         let hash = digest(&SHA512, &packet::build_signed_message(data, &hashed));
         let signature = self.pair.sign(hash.as_ref());
         let (r, s) = signature.as_ref().split_at(32);
 
         // The issuer's key ID is the last eight bytes of the fingerprint.
-        let unhashed = [&[0, 10, 9, ISSUER][..], fingerprint.split_at(12).1].concat();
-        let body = [
-            &hashed[..],
-            &unhashed,
-            hash.as_ref().split_at(2).0,
-            &packet::encode_integer(r),
-            &packet::encode_integer(s),
-        ];
+        let (_, key_id) = fingerprint.split_at(12);
+        let unhashed = [&[0, 10, 9, ISSUER][..], key_id].concat();
+
+        let (hash_prefix, _) = hash.as_ref().split_at(2);
+        let body = [&hashed[..], &unhashed, hash_prefix, &packet::encode_integer(r), &packet::encode_integer(s)];
         packet::encode_packet(SIGNATURE, &body.concat())
     }
+}
+
+/// Encodes the fields of a version 4 signature that the signature itself covers.
+fn encode_hashed_fields(kind: u8, time: u32, fingerprint: &[u8], extra_subpackets: &[u8]) -> Vec<u8> {
+    // Each subpacket begins with its length and type.
+    let created = [&[5, CREATED][..], &time.to_be_bytes()].concat();
+    let issuer = [&[22, ISSUER_FINGERPRINT, 4][..], fingerprint].concat();
+    let subpackets = [&created[..], &issuer, extra_subpackets].concat();
+
+    [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat()
 }

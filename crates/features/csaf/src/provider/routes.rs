@@ -35,7 +35,7 @@ type ProviderResult = Result<Response, HttpError>;
 
 pub(crate) fn build_authenticated_routes(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
     let routes = OpenApiRouter::new().routes(routes!(handle_advisory_search)).routes(routes!(serve_protected_file));
-    if is_public { routes } else { routes.routes(routes!(serve_well_known_file)).routes(routes!(security_txt)) }
+    if is_public { routes } else { routes.routes(routes!(serve_well_known_file)).routes(routes!(serve_security_txt)) }
 }
 
 pub(crate) fn build_public_routes(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
@@ -143,8 +143,9 @@ async fn serve_public_file(
 /// The security contact, and where the CSAF provider is.
 ///
 /// With `public = true` in `[csaf_provider]`, this route needs no account.
-#[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", responses((status = 200, description = "RFC 9116.")))]
-async fn security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOrigin) -> String {
+#[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", operation_id = "security_txt",
+    responses((status = 200, description = "RFC 9116.")))]
+async fn serve_security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOrigin) -> String {
     provider.render_security_txt(&format!("{origin}{WELL_KNOWN}"))
 }
 
@@ -152,7 +153,7 @@ async fn security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOr
 #[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", security(()),
     responses((status = 200, description = "RFC 9116.")))]
 async fn serve_public_security_txt(provider: ProviderState, origin: LinkOrigin) -> String {
-    security_txt(provider, origin).await
+    serve_security_txt(provider, origin).await
 }
 
 async fn serve_file(
