@@ -55,6 +55,7 @@ pub(crate) struct CollectEventsParams {
     get,
     path = "/intelmq/events",
     tag = "IntelMQ",
+    operation_id = "get",
     params(CollectEventsParams),
     responses((status = 200, description = "The events; empty if there are none.", content_type = "application/x-ndjson", body = String, headers(
         ("X-Next-Cursor" = String, description = "The cursor for the next request, which can be sent now or later."),
@@ -62,7 +63,7 @@ pub(crate) struct CollectEventsParams {
         ("X-Skipped-Elements-Count" = u64, description = "Indicators that are not fit for detection, or that IntelMQ has no field for.")
     )))
 )]
-pub(crate) async fn get(
+pub(crate) async fn serve_events_page(
     State(context): State<GatewayContext>,
     caller: Caller,
     options: Result<Query<CollectEventsParams>, QueryRejection>,

@@ -92,6 +92,7 @@ struct PostedIntelMqEvent {
     post,
     path = "/intelmq/events",
     tag = "IntelMQ",
+    operation_id = "post",
     params(SubmitEventsParams),
     request_body(description = "Events with flat or nested keys; 32 MiB at most.", content(
         (serde_json::Value = "application/json"),
@@ -102,7 +103,7 @@ struct PostedIntelMqEvent {
         (status = 400, description = "No event is valid; the message names the first.")
     )
 )]
-pub(crate) async fn post(
+pub(crate) async fn accept_posted_events(
     State(intake): State<Arc<EventIntake>>,
     caller: Caller,
     options: Result<Query<SubmitEventsParams>, QueryRejection>,

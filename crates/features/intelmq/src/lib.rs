@@ -63,11 +63,11 @@ impl IntelMqGateway {
 }
 
 fn intake_routes() -> OpenApiRouter<Arc<EventIntake>> {
-    OpenApiRouter::new().routes(routes!(intake::post))
+    OpenApiRouter::new().routes(routes!(intake::accept_posted_events))
 }
 
 fn collector_routes() -> OpenApiRouter<GatewayContext> {
-    OpenApiRouter::new().routes(routes!(collect::get))
+    OpenApiRouter::new().routes(routes!(collect::serve_events_page))
 }
 
 impl GatewayData for IntelMqGateway {

@@ -30,17 +30,28 @@ impl BatchScheduler {
         // Also drop times too far ahead, so that setting the clock back does not stall batches.
         self.0.retain(|_, full_at| (now..=now + BURST * INTERVAL_S).contains(full_at));
 
-        let has_budget =
-            |account| self.0.get(account).is_none_or(|full_at| full_at + INTERVAL_S <= now + BURST * INTERVAL_S);
-        let is_due = |candidate: &WaitingGroup<'a>| {
-            let age = now.abs_diff(candidate.since.0);
-            candidate.is_full || age >= WAIT_MAX_S || (age >= LINGER_S && has_budget(&candidate.group.account))
-        };
-        let chosen = waiting.filter(is_due).min_by_key(|candidate| candidate.since)?;
-
-        let full_at = self.0.entry(chosen.group.account).or_insert(now);
-        *full_at = (*full_at + INTERVAL_S).min(now + BURST * INTERVAL_S);
+        let chosen = waiting.filter(|candidate| self.is_due(candidate, now)).min_by_key(|candidate| candidate.since)?;
+        self.spend_token(chosen.group.account, now);
         Some(chosen.group.clone())
+    }
+
+    /// Returns whether a group may become a batch. A full or overdue group is exempt from the rate limit.
+    fn is_due(&self, candidate: &WaitingGroup<'_>, now: u64) -> bool {
+        let age = now.abs_diff(candidate.since.0);
+        if candidate.is_full || age >= WAIT_MAX_S {
+            return true;
+        }
+        age >= LINGER_S && self.has_token(candidate.group.account, now)
+    }
+
+    fn has_token(&self, account: AccountId, now: u64) -> bool {
+        self.0.get(&account).is_none_or(|full_at| full_at + INTERVAL_S <= now + BURST * INTERVAL_S)
+    }
+
+    /// Takes one token from the account's bucket, which never goes into debt.
+    fn spend_token(&mut self, account: AccountId, now: u64) {
+        let full_at = self.0.entry(account).or_insert(now);
+        *full_at = (*full_at + INTERVAL_S).min(now + BURST * INTERVAL_S);
     }
 }
 

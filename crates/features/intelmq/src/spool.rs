@@ -138,24 +138,30 @@ impl Spool {
         now: UnixSeconds,
         choose: impl FnOnce(Vec<WaitingGroup<'_>>) -> Option<BatchGroupKey>,
     ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
-        let sealing = |index: &mut SpoolIndex| {
-            let Some(group) = choose(index.list_waiting_groups()) else { return Ok(None) };
-            let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
+        self.with_index(|index| match choose(index.list_waiting_groups()) {
+            Some(group) => self.seal_oldest_chunks(index, group, now),
+            None => Ok(None),
+        })?
+    }
 
-            let chunks = open.next_batch();
-            let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-            let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
-            let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
+    /// Stores a new batch of the oldest chunks of `group`, and updates the index.
+    fn seal_oldest_chunks(
+        &self,
+        index: &mut SpoolIndex,
+        group: BatchGroupKey,
+        now: UnixSeconds,
+    ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
+        let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
 
-            for (_, chunk) in open.chunks.drain(..seal.chunks.len()) {
-                open.events -= chunk.events;
-                open.bytes -= chunk.bytes;
-            }
-            index.open.retain(|_, open| !open.chunks.is_empty());
-            index.sealed.insert(number, seal.clone());
-            Ok(Some((number, seal)))
-        };
-        self.with_index(sealing)?
+        let chunks = open.next_batch();
+        let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+        let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
+        let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
+
+        open.remove_oldest(seal.chunks.len());
+        index.open.retain(|_, open| !open.chunks.is_empty());
+        index.sealed.insert(number, seal.clone());
+        Ok(Some((number, seal)))
     }
 
     /// Returns a batch's events as comma-separated JSON.
@@ -323,6 +329,13 @@ impl UnsealedChunks {
             fits
         });
         fitting.map(|(number, _)| number.0).collect()
+    }
+
+    fn remove_oldest(&mut self, count: usize) {
+        for (_, chunk) in self.chunks.drain(..count) {
+            self.events -= chunk.events;
+            self.bytes -= chunk.bytes;
+        }
     }
 }
 
