@@ -69,16 +69,8 @@ fn format_export_summary(request: &ExportRequest, summary: &LakeSummary) -> Stri
 /// data for analysis. Returns a heading with its name and location, and a table of its content, health and row
 /// counts.
 fn format_status(lake: &LakeStatus) -> String {
-    // Names are escaped, so that they cannot send control characters to the terminal.
-    let account = escape_untrusted(lake.account.as_deref().unwrap_or_default());
-    let content = match lake.content {
-        LakeContent::Tables => format!("tables of the account {account}"),
-        LakeContent::Training => format!("training tables of the account {account}"),
-        LakeContent::Log => "this hub's log".to_owned(),
-    };
-
     let mut table = Table::new(2);
-    table.add_row(["holds", &content]);
+    table.add_row(["holds", &describe_content(lake)]);
     table.add_row(["state", &target::format_connector_health(&lake.target)]);
     for (name, text) in target::problem_rows(lake.target.error.as_ref()) {
         table.add_row([name, &text]);
@@ -94,4 +86,14 @@ fn format_status(lake: &LakeStatus) -> String {
     }
 
     format!("{}: {}\n{}", escape_untrusted(&lake.target.name), escape_untrusted(&lake.location), table.render())
+}
+
+/// Says what a lake holds. The account's name is escaped, so that it cannot send control characters to the terminal.
+fn describe_content(lake: &LakeStatus) -> String {
+    let account = escape_untrusted(lake.account.as_deref().unwrap_or_default());
+    match lake.content {
+        LakeContent::Tables => format!("tables of the account {account}"),
+        LakeContent::Training => format!("training tables of the account {account}"),
+        LakeContent::Log => "this hub's log".to_owned(),
+    }
 }

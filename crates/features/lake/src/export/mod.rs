@@ -151,20 +151,26 @@ impl LakeExporter<'_> {
         }
 
         let account = self.resolve_lake_account(manifest.account.clone())?;
-        let is_other = |account: &Account| manifest.account.as_ref().is_some_and(|id| *id != account.id.to_string());
-        let account = match account {
-            Err(error) if self.trigger == ExportTrigger::Command => return Err(error.into()),
-            Ok(account) if self.trigger == ExportTrigger::Command && is_other(&account) => {
-                return Err(LakeError::Foreign("the lake of another account"));
-            }
-            account => account,
+        let account = match self.trigger {
+            ExportTrigger::Command => Ok(require_lake_owner(account?, &manifest)?),
+            ExportTrigger::Configuration(_) => account,
         };
 
         manifest.hub = hub;
         manifest.account = account.as_ref().ok().map(|account| account.id.to_string());
-        let disabled = || AccountPinError::Unknown(self.account.to_owned());
-        let account = account.and_then(|account| account.is_enabled().then_some(account).ok_or_else(disabled));
-        Ok((manifest, account.map_err(LakeError::from)))
+        Ok((manifest, self.require_enabled_account(account)))
+    }
+
+    /// Returns the account that a lookup found. A disabled account is reported as unknown.
+    fn require_enabled_account(
+        &self,
+        lookup: Result<Arc<Account>, AccountPinError>,
+    ) -> Result<Arc<Account>, LakeError> {
+        let account = lookup?;
+        if !account.is_enabled() {
+            return Err(AccountPinError::Unknown(self.account.to_owned()).into());
+        }
+        Ok(account)
     }
 
     /// Resolves the account setting. `owner` is the account id in the manifest. A configured lake stays pinned to its account.
@@ -336,6 +342,14 @@ impl LakeUpdateRun<'_> {
             return Err(LakeError::Outdated);
         }
         Ok(permit)
+    }
+}
+
+/// Returns `account`, unless the lake holds the data of another.
+fn require_lake_owner(account: Arc<Account>, manifest: &Manifest) -> Result<Arc<Account>, LakeError> {
+    match &manifest.account {
+        Some(owner) if *owner != account.id.to_string() => Err(LakeError::Foreign("the lake of another account")),
+        _ => Ok(account),
     }
 }
 

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cresset_hub::log::read_only::ReadOnlyLogs;
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 use tokio_util::sync::CancellationToken;
 
@@ -113,11 +115,7 @@ impl ParquetRenderer<'_> {
         let info = &self.scanner.context.hub;
         let membership = info.membership();
         let sightings = sightings.iter().map(|sighting| {
-            let (hub, marking) = match &sighting.reported.reporter {
-                SightingReporter::Account { .. } => (Some(info.id()), None),
-                SightingReporter::Hub { marking, is_passed_on: true, .. } => (None, Some(marking)),
-                SightingReporter::Hub { hub, marking, .. } => (Some(*hub), Some(marking)),
-            };
+            let (hub, marking) = identify_reporter(&sighting.reported.reporter, info.id());
             let hub = match hub {
                 Some(hub) if sighting.is_attributable => membership.roster.hub(&hub),
                 _ => None,
@@ -146,6 +144,15 @@ impl ParquetRenderer<'_> {
             hash: entry.leaf.hash().to_string(),
         });
         Ok(version)
+    }
+}
+
+/// Returns the hub that reported a sighting, unless it only passed it on, and the marking that a peer gave it.
+fn identify_reporter(reporter: &SightingReporter, own_hub: HubId) -> (Option<HubId>, Option<&Marking>) {
+    match reporter {
+        SightingReporter::Account { .. } => (Some(own_hub), None),
+        SightingReporter::Hub { marking, is_passed_on: true, .. } => (None, Some(marking)),
+        SightingReporter::Hub { hub, marking, .. } => (Some(*hub), Some(marking)),
     }
 }
 

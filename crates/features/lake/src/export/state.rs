@@ -34,14 +34,7 @@ pub(super) struct LakeState {
 impl LakeState {
     /// Reconciles a manifest with the existing files. Drops parts that predate a restore of the hub or have another format.
     pub(super) fn load(target: &dyn LakeTarget, access: &AccessService, manifest: Manifest) -> Result<Self, LakeError> {
-        let mut files = BTreeSet::new();
-        for table in Table::ALL {
-            for path in target.list(table.name())? {
-                if let Some(number) = parse_part_number(table, &path) {
-                    files.insert((table, number));
-                }
-            }
-        }
+        let mut files = list_part_files(target)?;
 
         let parts = if manifest.format == FORMAT {
             Self::restore_parts(manifest.parts, &files, access)?
@@ -207,4 +200,17 @@ impl LakeState {
         }
         Ok(())
     }
+}
+
+/// Returns the table and part number of each Parquet file in the lake.
+fn list_part_files(target: &dyn LakeTarget) -> Result<BTreeSet<(Table, u64)>, LakeError> {
+    let mut files = BTreeSet::new();
+    for table in Table::ALL {
+        for path in target.list(table.name())? {
+            if let Some(number) = parse_part_number(table, &path) {
+                files.insert((table, number));
+            }
+        }
+    }
+    Ok(files)
 }
