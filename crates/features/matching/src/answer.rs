@@ -9,6 +9,7 @@ use cresset_interop::matching::{
 };
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 
+use crate::config::MatchingConfig;
 use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, to_write_change};
 use crate::send::OutgoingMatchObject;
 use crate::service::{MatchingService, new_id};
@@ -100,7 +101,7 @@ impl MatchingService {
             _ => self.check_can_publish()?,
         }
 
-        // Read the query. One that is gone or is no query needs no reply.
+        // A message that is gone or is not a query needs no reply.
         let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open_message(handle)? else {
             return Ok(true);
         };
@@ -136,25 +137,14 @@ impl MatchingService {
                 // Prepare the answer, addressed to the asker alone. It is sent below.
                 let outgoing =
                     self.plan_message(reply_uuid, MatchBody::Answer { query: id, offer, elements }, [asker].into())?;
-
-                // An earlier attempt may have charged the quota and then failed to send.
-                let cost = if query.decision == QueryDecision::Charged { 0 } else { query.size as u64 };
-                let usage = QuotaUsage { elements: usage.elements + cost, ..usage };
-                self.charge_quota_and_reply(
-                    outgoing,
-                    ReceivedQueryRecord { decision: QueryDecision::Charged, ..query },
-                    &usage,
-                )
+                let (query, usage) = charge_for_answer(query, usage);
+                self.charge_quota_and_reply(outgoing, query, &usage)
             }
             ReplyAction::Refuse(cause) => {
                 let outgoing =
                     self.plan_message(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
-
-                // Likewise, count a refusal only once.
-                let is_counted = matches!(query.decision, QueryDecision::Refused(_));
-                let usage = QuotaUsage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
-                let decision = QueryDecision::Refused(cause.name().to_owned());
-                self.charge_quota_and_reply(outgoing, ReceivedQueryRecord { decision, ..query }, &usage)
+                let (query, usage) = charge_for_refusal(query, usage, cause);
+                self.charge_quota_and_reply(outgoing, query, &usage)
             }
         }
     }
@@ -205,13 +195,11 @@ impl MatchingService {
             return Ok(ReplyAction::Wait);
         }
 
-        // Enforce the asker's daily quota of values, unless an earlier attempt has already paid for this query.
-        // Count pending queries too, so that operators are never asked to approve more than the quota allows.
         let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
+
+        // Count pending queries too, so that operators are never asked to approve more than the quota allows.
         let pending = if needs_person { self.count_pending_elements(&query.hub)? } else { 0 };
-        let wanted = query.size as u64 + pending;
-        let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.find_quota(hub));
-        if query.decision != QueryDecision::Charged && usage.elements + wanted > quota {
+        if self.exceeds_quota(config, asker, query, usage.elements + pending) {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::Quota));
         }
 
@@ -223,6 +211,13 @@ impl MatchingService {
             Some(_) if needs_person => ReplyAction::AskPerson,
             Some(evaluated) => ReplyAction::Answer(offer, evaluated),
         })
+    }
+
+    /// Returns whether `query` takes its asker beyond the daily quota, of which `used` values are gone. A query that an
+    /// earlier attempt has paid for never does.
+    fn exceeds_quota(&self, config: &MatchingConfig, asker: &HubId, query: &ReceivedQueryRecord, used: u64) -> bool {
+        let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.find_quota(hub));
+        query.decision != QueryDecision::Charged && used + query.size as u64 > quota
     }
 
     /// Makes `asker` wait if it will get the next offer, and refuses it otherwise.
@@ -273,6 +268,28 @@ impl MatchingService {
         let queries: Vec<ReceivedQueryRecord> = self.records.load_with_prefix(&format!("{hub}/"))?;
         Ok(queries.iter().filter(|query| query.awaits_approval(self.now())).map(|query| query.size as u64).sum())
     }
+}
+
+/// Marks a query as charged and adds its values to `usage`, unless an earlier attempt has, and then failed to send.
+fn charge_for_answer(mut query: ReceivedQueryRecord, mut usage: QuotaUsage) -> (ReceivedQueryRecord, QuotaUsage) {
+    if query.decision != QueryDecision::Charged {
+        usage.elements += query.size as u64;
+    }
+    query.decision = QueryDecision::Charged;
+    (query, usage)
+}
+
+/// Marks a query as refused, and counts that in `usage` unless it was refused before.
+fn charge_for_refusal(
+    mut query: ReceivedQueryRecord,
+    mut usage: QuotaUsage,
+    cause: MatchRejectionReason,
+) -> (ReceivedQueryRecord, QuotaUsage) {
+    if !matches!(query.decision, QueryDecision::Refused(_)) {
+        usage.refusals += 1;
+    }
+    query.decision = QueryDecision::Refused(cause.name().to_owned());
+    (query, usage)
 }
 
 /// Builds the record of a query that has just arrived, and is not decided yet.

@@ -16,7 +16,7 @@ use crate::records::{OfferRecord, to_delete_change};
 use crate::secrets::new_seed;
 use crate::send::OutgoingMatchObject;
 use crate::service::{MatchableCandidates, MatchingService, new_id};
-use crate::sources::OfferTags;
+use crate::sources::{OfferSource, OfferTags};
 use crate::views::OwnOffer;
 
 /// How often the offer is checked against the stored objects for changes.
@@ -132,12 +132,8 @@ impl MatchingService {
             return Ok(false);
         }
 
-        // `basis` is a digest of the objects that the offer was built from, up to the arrival time `newest`. It has
-        // changed if that digest differs now, or if the published offer is gone.
         let sources = self.list_offer_sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
-        let id = ObjectUuid::parse_hyphenated(&offer.id).map_err(ServiceError::internal)?;
-        let has_changed = self.digest_offer_inputs(&sources, offer.newest) != offer.basis
-            || self.message_reader().current_handle(&id)?.is_none();
+        let has_changed = self.is_offer_stale_or_gone(offer, &sources)?;
 
         // Sources are listed newest first, so the first shows whether any has arrived since.
         let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offer.newest);
@@ -147,6 +143,15 @@ impl MatchingService {
         // most.
         let pause = SECONDS_PER_DAY * offer.size as u64 / TAGS_MAX as u64;
         Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
+    }
+
+    /// Returns whether the objects or rules that `offer` was built from have changed, or the published offer is gone.
+    fn is_offer_stale_or_gone(&self, offer: &OfferRecord, sources: &[OfferSource]) -> Result<bool, ServiceError> {
+        let id = ObjectUuid::parse_hyphenated(&offer.id).map_err(ServiceError::internal)?;
+        if self.digest_offer_inputs(sources, offer.newest) != offer.basis {
+            return Ok(true);
+        }
+        Ok(self.message_reader().current_handle(&id)?.is_none())
     }
 
     /// Builds and sends a new offer. Queries are answered with the old key while the new keyed hashes are computed.
@@ -184,12 +189,7 @@ impl MatchingService {
         let at = self.now();
         let recipients = to_id_strings(&outgoing.require_recipients()?);
 
-        // Swap the keys. Destroy the old one first, so that a crash cannot leave it behind without a record. There
-        // is only one offer record, stored under the empty name.
-        let old = self.records.get::<OfferRecord>("")?;
-        self.secrets.destroy(old.map(|old| old.key).as_slice())?;
-        let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;
-
+        let key = self.replace_offer_key(&seed, at)?;
         let record = OfferRecord {
             id: id.hyphenated(),
             at,
@@ -206,6 +206,15 @@ impl MatchingService {
             is_cut,
         };
         self.send_offer(record, outgoing)
+    }
+
+    /// Stores the key of a new offer, and returns its number. Destroys the old key first, so that a crash cannot leave
+    /// it behind without a record.
+    fn replace_offer_key(&self, seed: &[u8; 32], now: u64) -> Result<u64, ServiceError> {
+        // There is only one offer record, stored under the empty name.
+        let old = self.records.get::<OfferRecord>("")?;
+        self.secrets.destroy(old.map(|old| old.key).as_slice())?;
+        self.secrets.put(seed.as_slice(), now.saturating_add(LIFETIME_S))
     }
 
     /// Sends an offer. Its record is stored first, so that every sent offer has a key.

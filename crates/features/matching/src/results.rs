@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_alerts::HubName;
-use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::matching::{LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason};
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::records::{HolderOutcome, QueryPlaintext, SentQuery};
 use crate::service::{MatchingService, is_of_kind};
+use crate::values::QueriedValue;
 use crate::views::{HolderState, HolderView, OfferMetadata, QueryView, RevealedValue, ValueView, Verdict};
 
 const WAIT_S_MAX: u64 = 300;
@@ -26,24 +27,27 @@ impl Memo for OfferMetadata {
 impl MatchingService {
     /// Returns a sent query's results once all hubs have replied, or after `wait_s` seconds.
     pub async fn wait_for_results(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<QueryView, ServiceError> {
-        let deadline = Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
-        let mut changes = self.results.subscribe();
-        while self
-            .run_blocking_with_service(
-                move |matching| Ok(matching.is_awaiting_replies(&matching.load_sent_query(&id)?)),
-            )
-            .await?
-        {
-            let change = self.stop.run_until_cancelled(timeout_at(deadline, changes.changed())).await;
-            if !matches!(change, Some(Ok(Ok(())))) {
-                break;
-            }
-        }
+        self.wait_for_replies(id, wait_s).await?;
         self.run_blocking_with_service(move |matching| {
             let query = matching.load_sent_query(&id)?;
             matching.build_query_view(&query, matching.load_plaintext(&query)?.ok_or_else(unknown_query_error)?)
         })
         .await
+    }
+
+    /// Waits until all hubs have replied to a query, `wait_s` seconds have passed, or this hub stops.
+    async fn wait_for_replies(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<(), ServiceError> {
+        let deadline = Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
+        let mut changes = self.results.subscribe();
+
+        let is_awaiting = move |matching: &Self| Ok(matching.is_awaiting_replies(&matching.load_sent_query(&id)?));
+        while self.run_blocking_with_service(is_awaiting).await? {
+            let change = self.stop.run_until_cancelled(timeout_at(deadline, changes.changed())).await;
+            if !matches!(change, Some(Ok(Ok(())))) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn load_sent_query(&self, id: &ObjectUuid) -> Result<SentQuery, ServiceError> {
@@ -58,18 +62,7 @@ impl MatchingService {
             return Ok(offers);
         }
 
-        let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
-        let recency = |handle: &ObjectHandle| (handle.stored, handle.object.index);
-        for handle in reader.scan_candidates(&Query { origins: hubs, ..Query::default() }) {
-            let handle = handle?;
-            if is_of_kind(&handle, "offer")
-                && newest.get(&handle.origin).is_none_or(|known| recency(known) < recency(&handle))
-            {
-                newest.insert(handle.origin, handle);
-            }
-        }
-
-        for (hub, handle) in newest {
+        for (hub, handle) in find_newest_offer_handles(&reader, hubs)? {
             offers.extend(reader.derive_cached(&handle, read_offer_metadata)?.map(|terms| (hub.to_string(), *terms)));
         }
         Ok(offers)
@@ -88,21 +81,16 @@ impl MatchingService {
         // To explain a delay, load the offers of the hubs that have not answered. An offer is what a hub publishes
         // for matching, and says whether a person there must approve each query.
         let is_awaited = self.is_awaiting_replies(query);
-        let waiting = query.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == HolderOutcome::Waiting);
-        let offers = self.load_newest_offers(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
+        let waiting = if is_awaited { list_hubs_yet_to_reply(query) } else { Vec::new() };
+        let offers = self.load_newest_offers(waiting)?;
 
         // List the hubs by name.
         let mut holders =
             Vec::from_iter(query.holders.iter().map(|(id, outcome)| (self.find_hub_name(id), id, outcome)));
         holders.sort_by(|(name, ..), (other_name, ..)| name.cmp(other_name));
 
-        // By value: which hubs know it? Outcomes and reveals refer to a value by its position in the query.
-        let mut values = Vec::new();
-        for (position, value) in question.values.into_iter().enumerate() {
-            let matching_hubs = list_matching_hubs(&holders, position);
-            let verdict = compute_verdict(query, !matching_hubs.is_empty());
-            values.push(ValueView { value: value.text, kind: value.kind, verdict, hubs: matching_hubs });
-        }
+        // By value: which hubs know it?
+        let values = build_value_views(query, question.values, &holders);
         let revealed = self.list_revealed_values(query, &values);
 
         // By hub: has it answered, and if not, why?
@@ -137,10 +125,49 @@ impl MatchingService {
     }
 }
 
+/// Finds the most recently stored offer of each of `hubs`.
+fn find_newest_offer_handles(
+    reader: &Reader<'_>,
+    hubs: Vec<HubId>,
+) -> Result<BTreeMap<HubId, ObjectHandle>, ServiceError> {
+    let recency = |handle: &ObjectHandle| (handle.stored, handle.object.index);
+
+    let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
+    for handle in reader.scan_candidates(&Query { origins: hubs, ..Query::default() }) {
+        let handle = handle?;
+        let is_newest = newest.get(&handle.origin).is_none_or(|known| recency(known) < recency(&handle));
+        if is_of_kind(&handle, "offer") && is_newest {
+            newest.insert(handle.origin, handle);
+        }
+    }
+    Ok(newest)
+}
+
+/// Lists the hubs that were sent `query` and have not replied.
+fn list_hubs_yet_to_reply(query: &SentQuery) -> Vec<HubId> {
+    let waiting = query.holders.iter().filter(|(_, outcome)| *outcome == HolderOutcome::Waiting);
+    waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect()
+}
+
 /// Names the hubs at which the value at `position` has matched.
 fn list_matching_hubs(holders: &[(HubName, &String, &HolderOutcome)], position: usize) -> Vec<HubName> {
     let matching = holders.iter().filter(|(_, _, outcome)| matched_positions(outcome).binary_search(&position).is_ok());
     matching.map(|(name, ..)| name.clone()).collect()
+}
+
+/// Gives each queried value its verdict and the hubs that know it. Outcomes refer to a value by its position.
+fn build_value_views(
+    query: &SentQuery,
+    values: Vec<QueriedValue>,
+    holders: &[(HubName, &String, &HolderOutcome)],
+) -> Vec<ValueView> {
+    let mut views = Vec::new();
+    for (position, value) in values.into_iter().enumerate() {
+        let hubs = list_matching_hubs(holders, position);
+        let verdict = compute_verdict(query, !hubs.is_empty());
+        views.push(ValueView { value: value.text, kind: value.kind, verdict, hubs });
+    }
+    views
 }
 
 fn build_holder_view(

@@ -36,13 +36,7 @@ impl MatchingService {
         form: RevealForm,
     ) -> Result<RevealedValue, ServiceError> {
         // Check the question first, because the value cannot be made secret again once it is sent.
-        let text = match form.text.trim() {
-            "" => DEFAULT_TEXT.to_owned(),
-            text => text.to_owned(),
-        };
-        if text.chars().count() > TEXT_CHARS_MAX {
-            return Err(ServiceError::usage_error(format!("the text has more than {TEXT_CHARS_MAX} characters")));
-        }
+        let text = parse_request_text(&form.text)?;
 
         // Send the value as an object of its own, unless an earlier call has done so.
         let author = by.clone();
@@ -106,8 +100,7 @@ impl MatchingService {
         let reader = self.reader(by.principal());
         let is_same_reveal = |reveal: &RevealRecord| reveal.value == position && reveal.hub == holder;
         if let Some(previous) = query.reveals.iter().find(|reveal| is_same_reveal(reveal))
-            && let Ok(object) = ObjectUuid::parse_hyphenated(&previous.object)
-            && reader.current_handle(&object)?.is_some()
+            && is_still_published(&reader, previous)?
         {
             return Ok(self.describe_reveal(&observable, &holder, previous.object.clone()));
         }
@@ -139,6 +132,24 @@ impl MatchingService {
     fn describe_reveal(&self, value: &Observable, holder: &str, object: String) -> RevealedValue {
         RevealedValue { value: value.to_string(), to: self.find_hub_name(holder), object, request: None }
     }
+}
+
+/// Trims the question that goes with a revealed value, and limits its length. An empty one becomes the default.
+fn parse_request_text(text: &str) -> Result<String, ServiceError> {
+    let text = match text.trim() {
+        "" => DEFAULT_TEXT,
+        text => text,
+    };
+    if text.chars().count() > TEXT_CHARS_MAX {
+        return Err(ServiceError::usage_error(format!("the text has more than {TEXT_CHARS_MAX} characters")));
+    }
+    Ok(text.to_owned())
+}
+
+/// Returns whether the object that revealed a value still has a current version.
+fn is_still_published(reader: &Reader<'_>, reveal: &RevealRecord) -> Result<bool, ServiceError> {
+    let Ok(object) = ObjectUuid::parse_hyphenated(&reveal.object) else { return Ok(false) };
+    Ok(reader.current_handle(&object)?.is_some())
 }
 
 /// Returns the position in the query of the value with this key, if it matched at the hub `holder`.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
 use cresset_gateway::connector::AccountPin;
-use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Query, Reader};
+use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Principal, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
@@ -70,11 +70,15 @@ impl MatchingService {
     /// Returns the reader that determines which objects are offered.
     pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
         let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::None);
-        let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
-        let Some(setting) = setting else {
-            return Ok(reader(internal_principal("matching", Client::ORGANISATION)));
+        let principal = match setting {
+            Some(setting) => self.resolve_and_pin_account(setting)?,
+            None => internal_principal("matching", Client::ORGANISATION),
         };
+        Ok(self.access.reader(principal, output, Arc::downgrade(&self.alive)))
+    }
 
+    /// Resolves the `account` setting to an enabled account. The setting stays bound to the first one that it named.
+    fn resolve_and_pin_account(&self, setting: &str) -> Result<Principal, ServiceError> {
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
         let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };
         let account = pin.resolve_and_pin(&self.accounts.snapshot(), setting);
@@ -87,7 +91,7 @@ impl MatchingService {
             return Err(ServiceError::usage_error(format!("the account `{setting}` is disabled"))
                 .with_hint("`cresset account enable` enables it"));
         }
-        Ok(reader(account.principal()))
+        Ok(account.principal())
     }
 
     /// Lists the objects whose values other hubs may match privately, the most recently stored first. `candidates`
