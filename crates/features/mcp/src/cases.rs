@@ -79,21 +79,33 @@ fn retain_requested_page(
     entries: &mut Vec<TimelineEntry>,
     arguments: &ToolArguments,
 ) -> Result<Option<String>, QueryError> {
-    let start = match arguments.get_text("cursor") {
-        Some(text) => text.parse::<usize>().ok().filter(|index| *index <= entries.len()),
-        None => Some(0),
-    };
-    let start = start.ok_or_else(|| QueryError::new("cursor", "it names no entry; start again without it"))?;
+    let start = parse_page_start(arguments, entries.len())?;
     entries.drain(..start);
 
+    let Some(end) = find_page_end(entries) else { return Ok(None) };
+    entries.truncate(end);
+    Ok(Some((start + end).to_string()))
+}
+
+/// Returns the index of the entry that the `cursor` argument names, or 0 without one.
+fn parse_page_start(arguments: &ToolArguments, entry_count: usize) -> Result<usize, QueryError> {
+    let Some(cursor) = arguments.get_text("cursor") else { return Ok(0) };
+    match cursor.parse::<usize>() {
+        Ok(index) if index <= entry_count => Ok(index),
+        _ => Err(QueryError::new("cursor", "it names no entry; start again without it")),
+    }
+}
+
+/// Returns the index of the first entry that finds the page full, or `None` if all fit.
+fn find_page_end(entries: &[TimelineEntry]) -> Option<usize> {
     let mut bytes = 0;
-    let end = entries.iter().position(|entry| {
-        let is_full = bytes >= PAGE_BYTES;
+    for (index, entry) in entries.iter().enumerate() {
+        if bytes >= PAGE_BYTES {
+            return Some(index);
+        }
         bytes += json!(entry).to_string().len();
-        is_full
-    });
-    entries.truncate(end.unwrap_or(usize::MAX));
-    Ok(end.map(|end| (start + end).to_string()))
+    }
+    None
 }
 
 fn add_next_cursor(mut result: Value, next: Option<String>) -> Value {

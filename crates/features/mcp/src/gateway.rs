@@ -100,7 +100,7 @@ impl HubFeature for McpGateway {
 }
 
 fn routes() -> OpenApiRouter<Arc<McpGateway>> {
-    OpenApiRouter::new().routes(routes!(message, stream))
+    OpenApiRouter::new().routes(routes!(answer_json_rpc_message, refuse_event_stream))
 }
 
 fn public_routes() -> OpenApiRouter<Arc<McpGateway>> {
@@ -126,6 +126,7 @@ async fn serve_server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUr
     post,
     path = "/mcp",
     tag = "Assistants",
+    operation_id = "message",
     request_body(content = Value, description = "A JSON-RPC message. `Accept` must name `application/json` and `text/event-stream`."),
     responses(
         (status = 200, description = "A JSON-RPC response, never with TLP:RED or TLP:AMBER+STRICT.", body = Value),
@@ -134,7 +135,11 @@ async fn serve_server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUr
     ),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn message(gateway: State<Arc<McpGateway>>, caller: Caller, request: Request) -> Result<Response, HttpError> {
+async fn answer_json_rpc_message(
+    gateway: State<Arc<McpGateway>>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
     gateway.check_enabled_and_origin(&parts.headers)?;
     let request = Request::from_parts(parts, Body::from(read_body(body, REQUEST_BYTES_MAX).await?));
@@ -153,12 +158,16 @@ async fn message(gateway: State<Arc<McpGateway>>, caller: Caller, request: Reque
     get,
     path = "/mcp",
     tag = "Assistants",
+    operation_id = "stream",
     responses(
         (status = 405, description = "There is no stream."),
         (status = "default", description = "Why the request was refused.")
     )
 )]
-async fn stream(State(gateway): State<Arc<McpGateway>>, headers: HeaderMap) -> Result<Response, HttpError> {
+async fn refuse_event_stream(
+    State(gateway): State<Arc<McpGateway>>,
+    headers: HeaderMap,
+) -> Result<Response, HttpError> {
     gateway.check_enabled_and_origin(&headers)?;
     Ok((StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "POST")]).into_response())
 }
