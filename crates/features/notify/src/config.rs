@@ -35,7 +35,7 @@ outbound_section! {
         #[serde(default = "default_topics")]
         pub(crate) subscribe: BTreeSet<NotificationTopic>,
         /// The strictest TLP label whose content the channel may carry.
-        #[serde(default = "default_ceiling", deserialize_with = "tlp")]
+        #[serde(default = "default_ceiling", deserialize_with = "deserialize_tlp")]
         pub(crate) ceiling: Tlp,
         /// The lowest severity of alerts.
         pub(crate) severity: Option<Severity>,
@@ -318,31 +318,38 @@ impl ChannelConfig {
     /// can be confidential, so the connection must be encrypted or local, and the receiver must be able to
     /// authenticate them. The error names the first setting that is wrong.
     fn parse_webhook(&self, url: &str) -> Result<Url, ConfigError> {
-        // Refuse the settings for mail, including its OAuth sign-in, which would otherwise be silently ignored.
+        self.refuse_mail_settings()?;
+        let url = self.parse_webhook_url(url)?;
+
+        // The workflows of Microsoft Teams check no signature; their URL is the secret.
+        let is_authenticated = self.key_file.is_some() || self.format == Some(WebhookFormat::Teams);
+        let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
+        self.require_valid_setting(is_authenticated, "key_file", missing)?;
+        Ok(url)
+    }
+
+    /// Refuses the settings for mail, including its OAuth sign-in, which a webhook would silently ignore.
+    fn refuse_mail_settings(&self) -> Result<(), ConfigError> {
         let mail_only = "applies to mail only";
         self.require_valid_setting(self.tls.is_none(), "tls", mail_only)?;
         self.require_valid_setting(self.from.is_none(), "from", mail_only)?;
         self.require_valid_setting(self.to.is_empty(), "to", mail_only)?;
         self.require_valid_setting(self.user.is_none(), "user", mail_only)?;
         self.require_valid_setting(self.token_url.is_none(), "token_url", mail_only)?;
-        self.validate_oauth()?;
+        self.validate_oauth()
+    }
 
-        // Allow plain HTTP only if the request never leaves this machine. Through a proxy, it might.
+    /// Parses a webhook's URL, which must use HTTPS or be local, and must not contain credentials.
+    fn parse_webhook_url(&self, url: &str) -> Result<Url, ConfigError> {
         let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
+
+        // Allow plain HTTP only if the request never leaves the host. Through a proxy, it might.
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
         self.require_valid_setting(is_protected, "url", "use https; plain http is for loopback only")?;
+
         let is_anonymous = url.username().is_empty() && url.password().is_none();
         self.require_valid_setting(is_anonymous, "url", "must not contain a user or password")?;
-
-        let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
-        // Require a signing key, except for Microsoft Teams. Its workflows check no signature; the URL is the
-        // secret.
-        self.require_valid_setting(
-            self.key_file.is_some() || self.format == Some(WebhookFormat::Teams),
-            "key_file",
-            missing,
-        )?;
         Ok(url)
     }
 
@@ -415,7 +422,7 @@ impl fmt::Display for Destination {
     }
 }
 
-fn tlp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
+fn deserialize_tlp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
     let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
     options.map(|options| options.label.unwrap_or(Tlp::Clear)).map_err(serde::de::Error::custom)
 }

@@ -124,11 +124,8 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
             continue;
         }
         match transport.send(&recipient, &entry.delivery, &notice).await {
-            Ok(()) => {
-                // Store each acceptance at once, so that a retry skips this recipient.
-                entry.accepted.push(recipient);
-                block_in_place(|| channel.outbox.update(entry).and_then(|()| channel.record_success()))?;
-            }
+            Ok(()) => block_in_place(|| record_acceptance(channel, entry, recipient))?,
+
             // A rejection concerns only this recipient. Any other failure would affect the rest too.
             Err(failure @ Rejected(_)) => outcome = Err(failure),
             Err(failure) => {
@@ -143,6 +140,13 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
         record_early_warning(channel, &notice)?;
     }
     outcome
+}
+
+/// Stores at once that `recipient` has accepted an entry, so that a retry skips this recipient.
+fn record_acceptance(channel: &Channel, entry: &mut OutboxEntry, recipient: String) -> Result<(), DeliveryError> {
+    entry.accepted.push(recipient);
+    channel.outbox.update(entry)?;
+    Ok(channel.record_success()?)
 }
 
 /// Holds back what leaves the organisation while the hub may not release data.

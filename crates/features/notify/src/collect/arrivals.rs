@@ -50,19 +50,11 @@ fn collect_alerts<'a>(
 
     // Alerts that policy hid on arrival are tried again for a while: a confirmation by other hubs may reveal them.
     let hidden_before: BTreeMap<String, u64> = channel.outbox.load_state(HIDDEN)?.unwrap_or_default();
-    let retries = hidden_before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
-    let arrivals = stored.map(|handle| (handle.object.uuid.hyphenated(), now));
 
     let mut items = Vec::new();
     let mut state = Vec::new();
     let mut hidden = BTreeMap::new();
-    let mut handled = BTreeSet::new();
-    for (id, since) in retries.chain(arrivals) {
-        // An alert can be both a retry and a new arrival. Handle it once.
-        if !handled.insert(id.clone()) {
-            continue;
-        }
-
+    for (id, since) in list_alerts_to_check(&hidden_before, stored, now) {
         // An alert that cannot be read now is remembered for a retry.
         let Some(entry) = channel.sources.load_alert(&id)? else {
             if hidden.len() < HIDDEN_MAX {
@@ -84,6 +76,19 @@ fn collect_alerts<'a>(
         state.push(encode_state_row(HIDDEN, &hidden));
     }
     Ok((items, state))
+}
+
+/// Lists the id and arrival time of each recently `hidden` alert, then of each newly `stored` one. No id is repeated.
+fn list_alerts_to_check<'a>(
+    hidden: &BTreeMap<String, u64>,
+    stored: impl Iterator<Item = &'a ObjectHandle>,
+    now: u64,
+) -> Vec<(String, u64)> {
+    let retries = hidden.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
+    let arrivals = stored.map(|handle| (handle.object.uuid.hyphenated(), now));
+
+    let mut seen = BTreeSet::new();
+    retries.chain(arrivals).filter(|(id, _)| seen.insert(id.clone())).collect()
 }
 
 /// Whether this version must be reported. Once an alert was reported, all its updates are, even at a lower severity.

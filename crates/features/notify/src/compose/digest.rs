@@ -76,23 +76,13 @@ fn compose_asset_match_notice(
     let exploited = sources.concerns.list_exploited_by_cve(account, objects)?;
     let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.label() <= config.ceiling).collect();
 
-    // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
-    // Exploited vulnerabilities come from public lists, and count as TLP:CLEAR.
-    let mut carried_tlp = carried.iter().map(|item| item.object.label()).max();
-    if carried_tlp.is_none() && !exploited.is_empty() {
-        carried_tlp = Some(Tlp::Clear);
-    }
-    let strictest_tlp = items.iter().map(|item| item.object.label()).max();
-    let Some(content_tlp) = carried_tlp.or(strictest_tlp) else { return Ok(None) };
-    // An organisation's assets are not public, even if the report is, so use at least GREEN if the ceiling allows.
-    let tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
-
+    let Some(tlp) = choose_notice_tlp(&items, !exploited.is_empty(), config.ceiling) else { return Ok(None) };
     let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp, format_heading(items.len()));
 
     // One real match is enough to make the notice more than an exercise.
     notice.is_exercise =
         exploited.is_empty() && items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
-    notice.is_withheld = carried_tlp.is_none();
+    notice.is_withheld = carried.is_empty() && exploited.is_empty();
     notice.set_title(&account.organisation.name);
 
     // The text for people lists every match.
@@ -108,6 +98,21 @@ fn compose_asset_match_notice(
         notice.content = json!({ "account": id, "items": carried, "exploited": exploited });
     }
     Ok(Some(notice))
+}
+
+/// Chooses the label of a notice: the strictest of what it carries or, if it carries nothing, of what it withholds.
+/// Returns `None` if there is nothing to report.
+fn choose_notice_tlp(items: &[ConcernItem], has_exploited: bool, ceiling: Tlp) -> Option<Tlp> {
+    let labels = items.iter().map(|item| item.object.label());
+    let content_tlp = match labels.clone().filter(|label| *label <= ceiling).max() {
+        Some(carried) => carried,
+        // Exploited vulnerabilities come from public lists.
+        None if has_exploited => Tlp::Clear,
+        None => labels.max()?,
+    };
+
+    // An organisation's assets are not public, even if the report is, so use at least GREEN if the ceiling allows.
+    Some(content_tlp.max(Tlp::Green.min(ceiling)))
 }
 
 /// Loads the objects that still concern the account, oldest first. The CVE ids among `objects` are skipped.

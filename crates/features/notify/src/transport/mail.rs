@@ -157,33 +157,43 @@ impl Mailer {
         addresses: &[SocketAddr],
         login: Option<SaslLogin>,
     ) -> Result<SmtpConnection, DeliveryError> {
-        let Self { route, egress, tls, .. } = self;
-        let step_error = |step: &str, error: SmtpError| {
-            Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, format_smtp_error(&error)))
-        };
-
-        // Depending on the configuration, TLS starts with the first byte (implicit), after a plain greeting
-        // (STARTTLS), or not at all. The final `None` lets the system choose the local address.
-        let hello = ClientId::Domain(route.from.email.domain().to_owned());
-        let implicit_tls = if route.security == SmtpSecurity::Tls { tls.as_ref() } else { None };
-        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)
-            .map_err(|error| step_error("connecting to", error))?;
-        if route.security == SmtpSecurity::Starttls
-            && let Some(tls) = tls
-        {
-            connection.starttls(tls, &hello).map_err(|error| step_error("STARTTLS with", error))?;
-        }
+        let mut connection = self.connect_unverified(addresses)?;
 
         // The handshake accepts any certificate, so the server is authenticated here, before a password is sent.
-        if tls.is_some() {
-            let chain = connection.certificate_chain().map_err(|error| step_error("TLS with", error))?;
-            egress.verify_server(&route.host, chain)?;
+        if self.tls.is_some() {
+            let chain = connection.certificate_chain().map_err(|error| self.build_step_error("TLS with", &error))?;
+            self.egress.verify_server(&self.route.host, chain)?;
         }
 
         if let Some((mechanisms, credentials)) = login {
-            connection.auth(mechanisms, &credentials).map_err(|error| step_error("signing in at", error))?;
+            connection
+                .auth(mechanisms, &credentials)
+                .map_err(|error| self.build_step_error("signing in at", &error))?;
         }
         Ok(connection)
+    }
+
+    /// Connects without checking the server's certificate. Depending on the configuration, TLS starts with the first
+    /// byte (implicit), after a plain greeting (STARTTLS), or not at all.
+    fn connect_unverified(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, DeliveryError> {
+        let Self { route, tls, .. } = self;
+        let hello = ClientId::Domain(route.from.email.domain().to_owned());
+        let implicit_tls = if route.security == SmtpSecurity::Tls { tls.as_ref() } else { None };
+
+        // The final `None` lets the system choose the local address.
+        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)
+            .map_err(|error| self.build_step_error("connecting to", &error))?;
+        if route.security == SmtpSecurity::Starttls
+            && let Some(tls) = tls
+        {
+            connection.starttls(tls, &hello).map_err(|error| self.build_step_error("STARTTLS with", &error))?;
+        }
+        Ok(connection)
+    }
+
+    /// Builds the error for a failed `step` of opening a session.
+    fn build_step_error(&self, step: &str, error: &SmtpError) -> DeliveryError {
+        Unavailable(format!("{step} {}:{} failed: {}", self.route.host, self.route.port, format_smtp_error(error)))
     }
 }
 

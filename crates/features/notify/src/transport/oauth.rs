@@ -63,22 +63,33 @@ impl TokenSource {
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await;
         let response = response.map_err(|error| error.problem().one_line())?;
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-        let text = |name: &str| body.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-
-        if !response.status.is_success() {
-            // Only the error code, because the description may quote the secret.
-            let is_plain = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
-            let code: String = text("error").chars().take_while(is_plain).take(ERROR_CODE_CHARS_MAX).collect();
-            return Err(format!("HTTP {} {code}", response.status).trim_end().to_owned());
+        if response.status.is_success() {
+            return parse_token_response(&body);
         }
 
-        let token = text("access_token");
-        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("the response has no valid `access_token`".to_owned());
-        }
-
-        // Some servers send the number as a string.
-        let lifetime_s = body.get("expires_in").and_then(Value::as_u64).or_else(|| text("expires_in").parse().ok());
-        Ok((token, lifetime_s.unwrap_or(0)))
+        // Only the error code, because the description may quote the secret.
+        let is_plain = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
+        let code: String =
+            get_text_or_empty(&body, "error").chars().take_while(is_plain).take(ERROR_CODE_CHARS_MAX).collect();
+        Err(format!("HTTP {} {code}", response.status).trim_end().to_owned())
     }
+}
+
+/// Reads the token, and its lifetime in seconds, from a successful response.
+fn parse_token_response(body: &Value) -> Result<(String, u64), String> {
+    let token = get_text_or_empty(body, "access_token");
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err("the response has no valid `access_token`".to_owned());
+    }
+
+    let lifetime_s = match body.get("expires_in") {
+        // Some servers send the number as a string.
+        Some(Value::String(text)) => text.parse().ok(),
+        other => other.and_then(Value::as_u64),
+    };
+    Ok((token.to_owned(), lifetime_s.unwrap_or(0)))
+}
+
+fn get_text_or_empty<'a>(body: &'a Value, name: &str) -> &'a str {
+    body.get(name).and_then(Value::as_str).unwrap_or_default()
 }
