@@ -25,17 +25,17 @@ impl ProposalService {
 }
 
 pub(crate) fn router() -> OpenApiRouter<Arc<ProposalService>> {
-    OpenApiRouter::new().routes(routes!(exchange))
+    OpenApiRouter::new().routes(routes!(exchange_proposals_with_officer))
 }
 
 /// Exchanges rosters, requests and signatures with an officer.
 ///
 /// `cresset-pki` calls this route. The hub keeps only what a listed officer or an active hub has signed.
-#[utoipa::path(post, path = "/proposals/exchange", tag = "Officers",
+#[utoipa::path(post, path = "/proposals/exchange", tag = "Officers", operation_id = "exchange",
     request_body(content = String, content_type = "application/cbor"),
     responses((status = 200, description = "What the officer lacks, and why parts were refused.", content_type = "application/cbor", body = String))
 )]
-async fn exchange(
+async fn exchange_proposals_with_officer(
     State(service): State<Arc<ProposalService>>,
     caller: Caller,
     body: Body,

@@ -147,18 +147,7 @@ impl OpenParts {
     fn drop_surplus_and_unsigned(&mut self) {
         // A rejection stays without its request: it must block that request if another officer approves it later.
         self.decisions.retain(|(_, request, is_rejection), _| *is_rejection || self.requests.contains_key(request));
-
-        let mut newest_first: Vec<_> =
-            self.decisions.iter().map(|(key, slot)| (Reverse(slot.time), key.clone())).collect();
-        newest_first.sort();
-        let mut counts = BTreeMap::<String, usize>::new();
-        for (_, key) in newest_first {
-            let count = counts.entry(key.0.clone()).or_default();
-            *count += 1;
-            if *count > DECISIONS_PER_OFFICER_MAX {
-                self.decisions.remove(&key);
-            }
-        }
+        self.drop_surplus_decisions();
 
         // A request needs an approval, a proposal a signature, and a policy bundle a proposal that names it.
         let approvals = self.decisions.values().filter(|slot| slot.value.verdict == ApprovalVerdict::Approve);
@@ -166,6 +155,23 @@ impl OpenParts {
         self.requests.retain(|digest, _| approved.contains(digest));
         self.proposals.retain(|digest, _| self.signatures.values().any(|slot| slot.value.0 == *digest));
         self.policies.retain(|digest, _| self.proposals.values().any(|slot| slot.value.policy == Some(*digest)));
+    }
+
+    /// Keeps only the newest [`DECISIONS_PER_OFFICER_MAX`] decisions of each officer.
+    fn drop_surplus_decisions(&mut self) {
+        let mut newest_first: Vec<_> =
+            self.decisions.iter().map(|(key, slot)| (Reverse(slot.time), key.clone())).collect();
+        newest_first.sort();
+
+        let mut counts = BTreeMap::<String, usize>::new();
+        for (_, key) in newest_first {
+            let (officer, ..) = &key;
+            let count = counts.entry(officer.clone()).or_default();
+            *count += 1;
+            if *count > DECISIONS_PER_OFFICER_MAX {
+                self.decisions.remove(&key);
+            }
+        }
     }
 
     /// The officers who decided on a request in this way.
