@@ -59,9 +59,23 @@ impl CefExtension {
         if let Some(provider) = &content.provider {
             self.add_labelled("cs5", "provider", provider);
         }
+        self.add_standard_value_fields(content);
 
-        // Repeat the value in CEF's standard field for its type, if there is one: `dhost` and `dpt` are the
-        // destination host and port, `suser` is the source user, and `fname` the file name.
+        // The rest is optional. CEF counts time in milliseconds.
+        if let Some(time) = content.first_seen {
+            self.append_escaped_field("start", to_milliseconds(time));
+        }
+        if let Some(time) = content.last_seen {
+            self.append_escaped_field("end", to_milliseconds(time));
+        }
+        if let Some(comment) = &content.comment {
+            self.append_escaped_field("msg", comment);
+        }
+    }
+
+    /// Repeats the value in CEF's standard field for its type, if there is one: `dhost` and `dpt` are the destination
+    /// host and port, `suser` is the source user, and `fname` the file name.
+    fn add_standard_value_fields(&mut self, content: &SiemIndicator) {
         match &content.value {
             Observable::Address(address) => self.add_host(&Host::Address(*address)),
             Observable::Service(host, port) => {
@@ -74,17 +88,6 @@ impl CefExtension {
             Observable::FileName(name) => self.append_escaped_field("fname", name),
             value if content.file_hash_algorithm().is_some() => self.append_escaped_field("fileHash", value),
             _ => {}
-        }
-
-        // The rest is optional. CEF counts time in milliseconds.
-        if let Some(time) = content.first_seen {
-            self.append_escaped_field("start", to_milliseconds(time));
-        }
-        if let Some(time) = content.last_seen {
-            self.append_escaped_field("end", to_milliseconds(time));
-        }
-        if let Some(comment) = &content.comment {
-            self.append_escaped_field("msg", comment);
         }
     }
 

@@ -26,7 +26,7 @@ outbound_section! {
         /// `https://` for OpenSearch or Elasticsearch, with `/services/collector/event` for Splunk, `tls://HOST:PORT` for syslog.
         pub url: String,
         /// The strictest label that is sent.
-        #[serde(default = "default_tlp", deserialize_with = "label")]
+        #[serde(default = "default_tlp", deserialize_with = "deserialize_tlp_below_red")]
         pub(crate) tlp: Tlp,
         /// Indicators with a lower score are not sent. With 0, indicators never age out.
         #[serde(default, deserialize_with = "deserialize_min_score")]
@@ -67,7 +67,7 @@ impl SiemConfig {
         COLLECTOR_PATHS.iter().find_map(|path| self.url.trim_end_matches('/').strip_suffix(*path))
     }
 
-    /// The URL for display, with any embedded credentials removed.
+    /// Describes the server and its index for display, with any embedded credentials removed.
     pub fn url_without_credentials(&self) -> String {
         let url = self.url.trim_end_matches('/');
         let url = url.rsplit_once('@').map_or(url, |(_, host)| host);
@@ -103,7 +103,7 @@ const fn default_tlp() -> Tlp {
     Tlp::AmberStrict
 }
 
-fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
+fn deserialize_tlp_below_red<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
     let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
     let label = options.map_err(serde::de::Error::custom)?.label.filter(|label| *label != Tlp::Red);
     label.ok_or_else(|| serde::de::Error::custom("TLP:RED is never sent to a SIEM"))

@@ -145,10 +145,9 @@ impl IndicatorSelector<'_> {
         let is_refresh = before.refresh.is_some_and(|time| time <= now);
         let (placed, mut records) = assign_slots(object, values, &selected, &delivered, is_refresh);
 
-        // Empty the slots that are no longer used, by sending records without content.
         let occupied = before.occupied_slots();
         let filled: BTreeSet<u64> = placed.values().copied().collect();
-        records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
+        records.extend(build_withdrawals(object, &occupied, &filled));
 
         // Describe what the SIEM will hold after a successful delivery, and when to refresh it.
         let mut after = self.summarise_delivery(&filled, decisions);
@@ -229,13 +228,8 @@ impl IndicatorSelector<'_> {
             return Ok(SlotsByPosition::new());
         }
 
-        // No slots are on record. Release 0.2 stored only a digest of its selection and numbered the slots in
-        // order, so they can be inferred if that digest still matches.
         let Some(placement) = &before.placement else {
-            if before.selection != Some(self.digest_legacy_selection(authorised, selected)) {
-                return Ok(SlotsByPosition::new());
-            }
-            return Ok(wanted.map(|(position, _)| position).zip(0..).collect());
+            return Ok(self.infer_legacy_slots(authorised, values, selected, before));
         };
 
         // If the visible content is unchanged, every value is still at the same position.
@@ -247,6 +241,23 @@ impl IndicatorSelector<'_> {
         // Otherwise values may have moved. Load the version that was delivered, and match them by content.
         let earlier = self.load_delivered_values(&authorised.handle().object.uuid, placement)?;
         Ok(match_slots_by_content(&earlier, slots, wanted))
+    }
+
+    /// Infers the delivered slots if none are on record. Release 0.2 stored only a digest of its selection and numbered
+    /// the slots in order. Returns none unless that digest still matches.
+    fn infer_legacy_slots(
+        &self,
+        authorised: &AuthorisedView,
+        values: &[ViewValue],
+        selected: &BTreeSet<usize>,
+        before: &ObjectDeliveryState,
+    ) -> SlotsByPosition {
+        if before.selection != Some(self.digest_legacy_selection(authorised, selected)) {
+            return SlotsByPosition::new();
+        }
+
+        let sent = values.iter().enumerate().filter(|(_, value)| selected.contains(&value.indicator));
+        sent.map(|(position, _)| position).zip(0..).collect()
     }
 
     /// Computes the digest under which release 0.2 stored its selection of indicators.
@@ -262,12 +273,8 @@ impl IndicatorSelector<'_> {
         object: &ObjectUuid,
         placement: &SlotPlacement,
     ) -> Result<Vec<ViewValue>, StoreError> {
-        for handle in self
-            .reader
-            .list_version_handles(object)?
-            .iter()
-            .filter(|stored| stored.object.version.0 == placement.version)
-        {
+        let versions = self.reader.list_version_handles(object)?;
+        for handle in versions.iter().filter(|stored| stored.object.version.0 == placement.version) {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
             let view = authorised.view();
             let all: Vec<Indicator> = indicators(self.formats.schema(&view.share().media_type), view).collect();
@@ -310,6 +317,15 @@ impl IndicatorSelector<'_> {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }
+}
+
+/// Builds a record without content for each slot that was `occupied` and is no longer `filled`.
+fn build_withdrawals<'s>(
+    object: ObjectUuid,
+    occupied: &'s BTreeSet<u64>,
+    filled: &'s BTreeSet<u64>,
+) -> impl Iterator<Item = SiemRecord> {
+    occupied.difference(filled).map(move |&slot| SiemRecord { object, slot, content: None })
 }
 
 /// Gives each selected value its delivered slot or the lowest free one. Also returns the records to send.

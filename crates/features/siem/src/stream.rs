@@ -177,14 +177,17 @@ impl SiemStream {
             block_in_place(|| self.ledger.save_progress_and_entries(progress, []))?;
         }
         self.sweep.finish_page(&swept);
-
-        // Update the count of waiting changes. Once we have caught up, counting starts afresh.
-        self.backlog = self.backlog.saturating_sub(changed.len() as u64);
-        if !changes.more {
-            self.counted_until = None;
-        }
+        self.reduce_backlog(changed.len(), changes.more);
 
         Ok(PageOutcome { has_account, has_more: changes.more || self.sweep.has_remaining_work() })
+    }
+
+    /// Takes delivered changes off the backlog. Once the stream has caught up, counting starts afresh.
+    fn reduce_backlog(&mut self, delivered: usize, has_more: bool) {
+        self.backlog = self.backlog.saturating_sub(delivered as u64);
+        if !has_more {
+            self.counted_until = None;
+        }
     }
 
     /// Sends the records of `objects` in batches. Returns whether the last batch had an account.

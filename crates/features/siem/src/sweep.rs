@@ -151,10 +151,7 @@ impl SweepScheduler {
         access: &AccessService,
         ledger: &StreamLedger,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        if self.is_pass_requested && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
-            self.is_pass_requested = false;
-            self.running = Some((*ALL_OBJECTS.start(), Instant::now()));
-        }
+        self.start_pass_if_due();
 
         let mut page = BTreeSet::new();
         let Some((from, _)) = &self.running else { return Ok(page) };
@@ -166,6 +163,14 @@ impl SweepScheduler {
         }
         page.extend(ledger.list_objects(from, PAGE)?);
         Ok(page.into_iter().take(PAGE).collect())
+    }
+
+    /// Starts a requested pass, unless one is running or the pause after the last one has not ended.
+    fn start_pass_if_due(&mut self) {
+        if self.is_pass_requested && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
+            self.is_pass_requested = false;
+            self.running = Some((*ALL_OBJECTS.start(), Instant::now()));
+        }
     }
 
     pub(crate) fn finish_page(&mut self, page: &BTreeSet<ObjectUuid>) {
