@@ -9,3 +9,4 @@
 pub mod assets;
 pub(super) mod import;
 pub(super) mod list;
+mod unsupported;

@@ -120,16 +120,8 @@ impl Asset {
         let items = list_items(&cell).flat_map(|item| item.split(move |c| c == ',' && kind != AssetKind::Product));
 
         for item in items.map(str::trim).filter(|item| !item.is_empty()) {
-            // Spaces separate entries, unless they are part of a range or of a product's name.
-            let is_single_entry = match kind {
-                AssetKind::Network => {
-                    AddressRange::parse(item).is_ok() || !item.split_whitespace().all(network::looks_like_network)
-                }
-                AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
-                AssetKind::Product => ProductNotation::detect(item) == ProductNotation::Name,
-            };
-
-            let entries: Vec<&str> = if is_single_entry { vec![item] } else { item.split_whitespace().collect() };
+            let is_single = is_single_entry(kind, item);
+            let entries: Vec<&str> = if is_single { vec![item] } else { item.split_whitespace().collect() };
             for entry in entries {
                 assets.push(Self::read(kind, entry)?);
             }
@@ -154,6 +146,17 @@ impl Asset {
             Self::Domain(_) => AssetKind::Domain,
             Self::Product(_) => AssetKind::Product,
         }
+    }
+}
+
+/// Whether an item is one entry. Spaces separate entries, unless they are part of a range or of a product's name.
+fn is_single_entry(kind: AssetKind, item: &str) -> bool {
+    match kind {
+        AssetKind::Network => {
+            AddressRange::parse(item).is_ok() || !item.split_whitespace().all(network::looks_like_network)
+        }
+        AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
+        AssetKind::Product => ProductNotation::detect(item) == ProductNotation::Name,
     }
 }
 

@@ -7,12 +7,13 @@ use cresset_protocol::object::marking::Pap;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::attribute::{ListAttributeJson, PendingAttribute, ValueDates};
+use super::attribute::{ListAttributeJson, PendingAttribute};
 use super::entry::{ListValue, TypeAmbiguity};
 use super::labels::{ListLabels, Tag};
 use super::layout::LineOutcome;
 use super::links::{LinkStatistics, could_be_contact};
 use super::neighbours::{self, DefangStatistics, TextKind};
+use super::parsed_row::{ParsedRow, classify_row};
 use super::report::{LineLocation, ListReport, NoteKind};
 use crate::formats::feed::FeedHeader;
 use crate::formats::intake::IntakeError;
@@ -25,44 +26,6 @@ const TEXT_BYTES_MAX: usize = 128 << 20;
 /// Maximum addresses and links expected in a mail signature.
 const CONTACTS_MAX: usize = 3;
 const BENIGN: &str = "marked as harmless in the source";
-
-#[derive(Default)]
-pub(super) struct ParsedRow {
-    pub(super) entries: Vec<ListValue>,
-    pub(super) comment: String,
-    pub(super) comment_signs: RestrictionSigns,
-    /// The restriction hints in the row's unshared text.
-    pub(super) signs: RestrictionSigns,
-    pub(super) distribution: Option<u8>,
-    pub(super) to_ids: Option<bool>,
-    pub(super) is_benign: bool,
-    pub(super) first_seen: Option<Timestamp>,
-    pub(super) last_seen: Option<Timestamp>,
-    pub(super) valid_until: Option<Timestamp>,
-    /// A date that is not said to be the first or the last sighting.
-    pub(super) date: Option<Timestamp>,
-    /// Text that is not shared, and that a person has to read.
-    pub(super) unread: Vec<String>,
-}
-
-impl ParsedRow {
-    pub(super) fn mark_as_victims(&mut self) {
-        self.entries = take(&mut self.entries).into_iter().map(ListValue::into_victim).collect();
-    }
-
-    /// The dates of the row's values. `date_above` is that of a date line above the row.
-    fn resolve_dates(&self, date_above: Option<Timestamp>) -> ValueDates {
-        let Self { first_seen, valid_until, .. } = *self;
-        let observed = if self.date.is_some() { self.date.max(first_seen) } else { None };
-
-        // A value ages from `last_seen`. MISP has no expiry field, and its own STIX import also stores the expiry there.
-        let last_seen = self.last_seen.or(observed).or(valid_until).or(first_seen).or(date_above);
-        match (first_seen, last_seen) {
-            (Some(first), Some(last)) if first > last => ValueDates { first_seen: None, last_seen: None, valid_until },
-            _ => ValueDates { first_seen, last_seen, valid_until },
-        }
-    }
-}
 
 /// The scope of a label that appears between values. It always covers the values below it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -471,15 +434,6 @@ impl ListEventBuilder {
             self.report.add_line_note(NoteKind::Ambiguous, line, &what, &entry.value);
         }
     }
-}
-
-fn classify_row(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
-    let classify = |entry: &ListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
-        _ if entry.is_victim() => LineOutcome::Victim,
-        true => LineOutcome::Indicator,
-        false => LineOutcome::Context,
-    };
-    entries.iter().map(classify).min().unwrap_or(LineOutcome::NotUnderstood)
 }
 
 #[derive(Serialize)]

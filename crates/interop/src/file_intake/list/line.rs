@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use super::cell::{self, LeadingValues};
 use super::entry::{ListValue, TypeAmbiguity, is_sink_address};
-use super::event::ParsedRow;
 use super::hint::{self, TypeHint, split_words};
 use super::labels::find_signs_in_remark;
+use super::parsed_row::ParsedRow;
 use super::prose::{self, split_key_value};
 use super::{category, date};
 use crate::formats::signs;
@@ -132,21 +132,30 @@ fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
 pub(super) fn apply_description(row: &mut ParsedRow, remark: &str) {
     let words = split_words(remark);
-    // Ignore file names such as `clean.bat`.
-    let is_name = |word: &str| word.trim_end_matches('.').contains('.');
-    let verdict = || remark.split_whitespace().filter(|word| !is_name(word)).collect::<Vec<_>>().join(" ");
-    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::split_words(&verdict()));
+    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&split_words(&remove_dotted_names(remark)));
 
+    // Only a short remark states a role or a type.
     if words.len() > ROLE_WORDS_MAX {
         return;
     }
     if !remark.contains(':') && signs::names_victim(remark) {
         row.mark_as_victims();
     }
-    if row.entries.iter().any(ListValue::is_digest)
-        && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::from_header_words(&words)
+    retype_digests(&mut row.entries, &words);
+}
+
+/// Removes file names such as `clean.bat`, whose words are not a verdict.
+fn remove_dotted_names(remark: &str) -> String {
+    let words = remark.split_whitespace().filter(|word| !word.trim_end_matches('.').contains('.'));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Gives the hashes among `values` the type that `words` name, such as a certificate's fingerprint.
+fn retype_digests(values: &mut [ListValue], words: &[String]) {
+    if values.iter().any(ListValue::is_digest)
+        && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::from_header_words(words)
     {
-        for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
+        for entry in values.iter_mut().filter(|entry| entry.is_digest()) {
             entry.type_name = ListValue::from_word(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
         }
     }
@@ -238,6 +247,12 @@ impl Prefix<'_> {
         if is_source { Some(TypeHint::Reference) } else { TypeHint::from_header_words(words) }
     }
 
+    /// Parses the values after the prefix. `Mutex:` states their type, while other prefixes only suggest one.
+    fn parse_following_values(self, rest: &str, named_type: Option<TypeHint>, hint: TypeHint) -> LeadingValues<'_> {
+        let states_type = self.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
+        if states_type { cell::parse_typed_values(rest, hint) } else { cell::parse_leading_values(rest, hint) }
+    }
+
     /// After a prefix that names no type of indicator, the value itself must show that it is one.
     fn can_introduce(self, value: &ListValue, named_type: Option<TypeHint>) -> bool {
         match named_type {
@@ -266,19 +281,16 @@ fn parse_after_prefix<'t>(
     heading_hint: TypeHint,
     row: &mut ParsedRow,
 ) -> Option<LeadingValues<'t>> {
-    // The address of a reporter or a contact is no indicator.
+    // The address of a reporter or a contact is not an indicator.
     let words = split_words(prefix.text);
     let is_victim = signs::names_victim(prefix.text);
     if hint::has_third_party_word(&words) && !is_victim {
         return None;
     }
 
-    // A prefix such as `Mutex:` states the type of what follows. Other prefixes only suggest one.
     let named_type = prefix.find_named_type(&words);
     let hint = choose_hint(named_type.or_else(|| TypeHint::from_keywords(&words)), heading_hint);
-    let states_type = prefix.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
-    let mut values =
-        if states_type { cell::parse_typed_values(rest, hint) } else { cell::parse_leading_values(rest, hint) };
+    let mut values = prefix.parse_following_values(rest, named_type, hint);
 
     // After an arbitrary prefix, the first value must itself look like an indicator: a hash, or `evil[.]com`.
     let first = values.entries.first()?;

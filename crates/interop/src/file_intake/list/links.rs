@@ -64,23 +64,35 @@ impl LinkStatistics {
 
     /// Why the value at this position is more likely context.
     pub(super) fn find_ambiguity(&self, position: usize, entry: &ListValue) -> Option<TypeAmbiguity> {
-        let is_open = !entry.is_announced && !entry.is_defanged;
+        let is_unmarked = !entry.is_announced && !entry.is_defanged;
         if entry.type_name == "email-src" {
-            let is_contact = is_open
-                && (is_abuse_contact(&entry.value)
-                    || self.are_mailboxes_rare && has_any_word(&split_words(&entry.value), CONTACTS));
+            let is_contact = is_unmarked && self.is_likely_contact(&entry.value);
             return is_contact.then_some(TypeAmbiguity::ContactOrIndicator);
         }
 
         let (host, url) = split_plain_url(entry)?;
-        let site = host.rmatch_indices('.').nth(1).and_then(|(at, _)| host.get(at + 1..)).unwrap_or(host);
-        let is_link = || {
-            let words = split_words(url);
-            let is_payload =
-                words.last().is_some_and(|last| has_word(PAYLOAD_WORDS, last)) || self.hosts.contains(host);
-            !is_payload && (position < self.first_indicator || self.defangs_urls || has_any_word(&words, REPORT_WORDS))
-        };
-        (has_word(RESEARCH_SITES, site) || is_open && self.are_urls_rare && is_link())
-            .then_some(TypeAmbiguity::LinkOrIndicator)
+        let is_link = is_research_site(host) || (is_unmarked && self.is_likely_report_link(position, host, url));
+        is_link.then_some(TypeAmbiguity::LinkOrIndicator)
     }
+
+    fn is_likely_contact(&self, mailbox: &str) -> bool {
+        is_abuse_contact(mailbox) || (self.are_mailboxes_rare && has_any_word(&split_words(mailbox), CONTACTS))
+    }
+
+    /// Whether a plain URL stands out from the indicators by its position, spelling or words.
+    fn is_likely_report_link(&self, position: usize, host: &str, url: &str) -> bool {
+        if !self.are_urls_rare {
+            return false;
+        }
+
+        let words = split_words(url);
+        let is_payload = words.last().is_some_and(|last| has_word(PAYLOAD_WORDS, last)) || self.hosts.contains(host);
+        !is_payload && (position < self.first_indicator || self.defangs_urls || has_any_word(&words, REPORT_WORDS))
+    }
+}
+
+/// Whether the last two labels of a host name a site that only describes threats.
+fn is_research_site(host: &str) -> bool {
+    let site = host.rmatch_indices('.').nth(1).and_then(|(at, _)| host.get(at + 1..)).unwrap_or(host);
+    has_word(RESEARCH_SITES, site)
 }

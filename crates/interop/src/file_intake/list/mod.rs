@@ -20,6 +20,7 @@ mod limits;
 mod line;
 mod links;
 mod neighbours;
+mod parsed_row;
 mod prose;
 mod range;
 mod reader;

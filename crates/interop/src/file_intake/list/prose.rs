@@ -93,17 +93,24 @@ pub(super) fn needs_no_review(line: &str, name: &str) -> bool {
     if line.len() > HEADING_BYTES_MAX {
         return false;
     }
-    if is_greeting(line)
-        || is_closing(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !has_restriction_word(line)
-    {
+    if is_greeting(line) || is_bare_closing(line) {
         return true;
     }
 
     let tokens: Vec<&str> =
         line.split_whitespace().filter(|token| ListValue::from_word(token, TypeHint::Any).is_none()).collect();
-    let text = tokens.join(" ");
+    has_only_harmless_phrases(&tokens.join(" "), name)
+}
+
+/// Whether a line is the closing formula of a mail and nothing more.
+fn is_bare_closing(line: &str) -> bool {
+    is_closing(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !has_restriction_word(line)
+}
+
+/// Whether the key of a text, if it has one, and each phrase after it are harmless headings. `name` is the file's name.
+fn has_only_harmless_phrases(text: &str, name: &str) -> bool {
     let is_property = |key: &str| split_words(key).last().is_some_and(|last| has_word(PROPERTIES, last));
-    let (key, rest) = split_key_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));
+    let (key, rest) = split_key_value(text).filter(|(key, _)| is_property(key)).unwrap_or(("", text));
     let mut parts = rest.split([',', ';', '(', ')', '[', ']', '|', '–', '—']).flat_map(|part| part.split(" - "));
 
     // The name of the malware is often all of a title.

@@ -15,25 +15,41 @@ const DASHES: [char; 3] = ['-', '–', '—'];
 /// Parses a range at the start of `words`, and returns it with the number of words consumed.
 pub(super) fn parse_words(words: &[&str], hint: TypeHint) -> Option<(Vec<ListValue>, usize)> {
     let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
-    let (networks, taken) = if let Some((from, to)) = first.split_once(DASHES) {
-        let from = parse_address(from)?;
-        (networks_between(from, parse_address(to).or_else(|| replace_last_octet(from, to))?)?, 1)
-    } else if let Some((network, mask)) = first.split_once('/') {
-        (network_from_mask(parse_address(network)?, parse_address(mask)?)?, 1)
-    } else {
-        let from = parse_address(first)?;
-        let spaced = || match words {
-            [_, "-" | "–" | "—" | "to", to, ..] => {
-                Some((networks_of_plausible_range(from, parse_address(to)?)?, 3))
-            }
-            [_, second, ..] => Some((network_from_pair(from, parse_address(second)?)?, 2)),
-            _ => None,
-        };
-        // An address with leading zeros is recognised nowhere else.
-        let is_padded = first.split(['.', ']']).any(|octet| matches!(octet.as_bytes(), [b'0', b'0'..=b'9', ..]));
-        spaced().or_else(|| is_padded.then(|| (vec![from.into()], 1)))?
-    };
-    Some((to_list_values(networks, hint), taken))
+    if let Some((from, to)) = first.split_once(DASHES) {
+        return Some((to_list_values(parse_range_bounds(from, to)?, hint), 1));
+    }
+    if let Some((network, mask)) = first.split_once('/') {
+        let networks = network_from_mask(parse_address(network)?, parse_address(mask)?)?;
+        return Some((to_list_values(networks, hint), 1));
+    }
+
+    let from = parse_address(first)?;
+    if let Some((networks, taken)) = parse_spaced_range(from, words) {
+        return Some((to_list_values(networks, hint), taken));
+    }
+
+    // An address with leading zeros is recognised nowhere else.
+    has_zero_padded_octet(first).then(|| (to_list_values(vec![from.into()], hint), 1))
+}
+
+/// Parses the two sides of `192.0.2.1-192.0.2.9` or `192.0.2.1-9`.
+fn parse_range_bounds(from: &str, to: &str) -> Option<Vec<IpNet>> {
+    let from = parse_address(from)?;
+    let to = parse_address(to).or_else(|| replace_last_octet(from, to))?;
+    networks_between(from, to)
+}
+
+/// Parses a range of several words, of which the first is `from`. Returns it with the number of words consumed.
+fn parse_spaced_range(from: IpAddr, words: &[&str]) -> Option<(Vec<IpNet>, usize)> {
+    match words {
+        [_, "-" | "–" | "—" | "to", to, ..] => Some((networks_of_plausible_range(from, parse_address(to)?)?, 3)),
+        [_, second, ..] => Some((network_from_pair(from, parse_address(second)?)?, 2)),
+        _ => None,
+    }
+}
+
+fn has_zero_padded_octet(word: &str) -> bool {
+    word.split(['.', ']']).any(|octet| matches!(octet.as_bytes(), [b'0', b'0'..=b'9', ..]))
 }
 
 /// The range in two cells.

@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use super::cell;
 use super::column::{ColumnChoice, ColumnMeaning};
 use super::entry::TypeAmbiguity;
-use super::event::{LabelScope, ListEventBuilder, ParsedRow};
+use super::event::{LabelScope, ListEventBuilder};
 use super::hint::{self, TypeHint, split_words};
 use super::labels::{ListLabels, keep_only_restrictions};
 use super::layout::LineOutcome;
 use super::line::{self, is_comment, strip_bullet};
 use super::neighbours::TextKind;
+use super::parsed_row::ParsedRow;
 use super::prose::{self, split_key_value};
 use super::record::{Separator, is_decoration};
 use super::report::NoteKind;
@@ -308,9 +309,6 @@ impl<'c> ListReader<'c> {
         let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
         let is_section =
             line.trim_end_matches('*').ends_with(':') || section::heading_depth(line) > 1 && word_count > 2;
-        let is_attached = !matches!(self.previous, PreviousLine::Blank | PreviousLine::Text);
-        let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
-        let is_indented = cursor.lines.first().is_some_and(|raw| strip_bullet(raw.trim_start()).len() < raw.len());
 
         if signs.is_about_document {
             LabelScope::List
@@ -319,11 +317,19 @@ impl<'c> ListReader<'c> {
         } else if signs.label.is_none() && word_count > PHRASE_WORDS_MAX {
             // A restriction in a sentence could refer to any part of the list.
             LabelScope::List
-        } else if is_attached && (is_last || is_indented || self.previous == PreviousLine::Field) {
+        } else if self.belongs_to_values_above(cursor) {
             LabelScope::Paragraph
         } else {
             LabelScope::Open
         }
+    }
+
+    /// Whether a line directly follows values, and ends their paragraph, is indented, or continues their fields.
+    fn belongs_to_values_above(&self, cursor: LineCursor<'_>) -> bool {
+        let is_attached = !matches!(self.previous, PreviousLine::Blank | PreviousLine::Text);
+        let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
+        let is_indented = cursor.lines.first().is_some_and(|raw| strip_bullet(raw.trim_start()).len() < raw.len());
+        is_attached && (is_last || is_indented || self.previous == PreviousLine::Field)
     }
 
     /// Reads a hidden row, which is not shared. Its labels apply to visible copies of its values or, without values, to all.

@@ -114,7 +114,7 @@ impl SectionContext {
     }
 
     fn is_victim_heading(&self, line: &str, words: &[String]) -> bool {
-        // A wrapped sentence is none: "These are the URLs that receive data about the" / "compromised system:".
+        // A wrapped sentence is not a heading: "These are the URLs that receive data about the" / "compromised system:".
         let continues = self.announces_urls && line.starts_with(char::is_lowercase);
         signs::names_victim(line)
             || category::is_victim_heading(words)

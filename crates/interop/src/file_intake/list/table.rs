@@ -198,6 +198,16 @@ fn split_first_row(line: &str, separator: Separator) -> Option<Vec<String>> {
     is_row.then_some(cells)
 }
 
+/// Samples the rows with several cells, if they are the majority. With bars, even a single column is a table.
+fn sample_if_mostly_separated(lines: &[&str], separator: Separator) -> Option<Vec<Vec<String>>> {
+    let (divided, undivided): (Vec<_>, Vec<_>) =
+        sample_rows(lines, separator).take(SAMPLED_ROWS).partition(|row| row.len() > 1);
+    if separator != Separator::Bars && divided.len() <= undivided.len() {
+        return None;
+    }
+    Some(if divided.is_empty() { undivided } else { divided })
+}
+
 impl Table {
     pub(super) fn new(header: &Header, below: &[&str], choices: &[ColumnChoice]) -> Result<Self, IntakeError> {
         let sample: Vec<_> = sample_rows(below, header.separator)
@@ -220,18 +230,13 @@ impl Table {
 
         for separator in SEPARATORS {
             let Some(cells) = split_first_row(first, separator) else { continue };
-            let sample: Vec<_> = sample_rows(lines, separator).take(SAMPLED_ROWS).collect();
-            let divided: Vec<_> = sample.iter().filter(|row| row.len() > 1).cloned().collect();
-            if separator != Separator::Bars && 2 * divided.len() <= sample.len() {
-                continue;
-            }
+            let Some(sample) = sample_if_mostly_separated(lines, separator) else { continue };
 
             // The first separator that fits decides.
-            let width = divided.iter().map(Vec::len).max().unwrap_or(0).max(cells.len());
-            let sample = if divided.is_empty() { &sample } else { &divided };
-            let columns = infer_columns(&vec![String::new(); width], sample, choices)?;
+            let width = sample.iter().map(Vec::len).fold(cells.len(), usize::max);
+            let columns = infer_columns(&vec![String::new(); width], &sample, choices)?;
             let has_values = columns.iter().any(|column| column.meaning.has_values());
-            return Ok(has_values.then(|| Self::from_columns(separator, columns, 0, sample)));
+            return Ok(has_values.then(|| Self::from_columns(separator, columns, 0, &sample)));
         }
         Ok(None)
     }

@@ -36,27 +36,38 @@ pub(in crate::file_intake::list) fn infer_columns(
 
 /// Finds the column of types by its cells. Under `Indicator,Data,Note`, the `Indicator` column has types, not values.
 fn find_type_column(columns: &mut [Column], sample: &[Vec<String>]) {
-    let mut has_type = columns.iter().any(|column| column.meaning == ColumnMeaning::Type);
-    for (at, column) in columns.iter_mut().enumerate() {
-        let is_type = |cell: &str| TypeHint::from_type_name(cell).is_some() && !cell::has_only_values(cell);
-        let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
-        let has_no_value = || {
-            !non_blank_cells(sample, at).any(|cell| !cell::parse_leading_values(cell, TypeHint::Any).entries.is_empty())
-        };
+    if columns.iter().any(|column| column.meaning == ColumnMeaning::Type) {
+        return;
+    }
 
-        if !has_type && (is_generic || column.decided_by == "unknown") && most_cells_match(sample, at, &is_type) {
-            let is_exact = non_blank_cells(sample, at)
-                .any(|cell| !matches!(TypeHint::from_type_name(cell), Some(TypeHint::Any | TypeHint::Name) | None));
-            if is_exact {
-                has_type = true;
-                column.set_meaning(ColumnMeaning::Type, "content");
-            } else {
-                column.set_meaning(ColumnMeaning::Ignore, "unknown");
-            }
-        } else if is_generic && !has_type && non_blank_cells(sample, at).next().is_some() && has_no_value() {
+    for (index, column) in columns.iter_mut().enumerate() {
+        let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
+        let is_undecided = is_generic || column.decided_by == "unknown";
+        let lists_types = is_undecided && most_cells_match(sample, index, &is_type_name);
+
+        if lists_types && non_blank_cells(sample, index).any(|cell| names_specific_type(cell)) {
+            column.set_meaning(ColumnMeaning::Type, "content");
+            return;
+        }
+        if lists_types || (is_generic && has_text_without_values(sample, index)) {
             column.set_meaning(ColumnMeaning::Ignore, "unknown");
         }
     }
+}
+
+fn is_type_name(text: &str) -> bool {
+    TypeHint::from_type_name(text).is_some() && !cell::has_only_values(text)
+}
+
+/// Whether a cell names a type such as `domain`, rather than a vague one such as `indicator`.
+fn names_specific_type(text: &str) -> bool {
+    !matches!(TypeHint::from_type_name(text), Some(TypeHint::Any | TypeHint::Name) | None)
+}
+
+/// Whether a column has filled cells, of which none begins with a value.
+fn has_text_without_values(sample: &[Vec<String>], index: usize) -> bool {
+    let mut cells = non_blank_cells(sample, index).peekable();
+    cells.peek().is_some() && cells.all(|text| cell::parse_leading_values(text, TypeHint::Any).entries.is_empty())
 }
 
 /// Applies the operator's `--column` options. For each column, the last one wins.

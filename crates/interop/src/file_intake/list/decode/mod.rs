@@ -241,11 +241,7 @@ impl Decoder {
         if !archive.is_office_document() {
             self.decode_archive(&mut archive)
         } else if let Some(body) = archive.find_word_body() {
-            let metadata = self.extract_text("Word document", file)?.other;
-            let xml =
-                archive.inflate(body, &mut self.inflated_left).map_err(|it| unreadable_error("Word document", it))?;
-            let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
-            word::decode_document(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
+            self.decode_word_document(file, &mut archive, body)
         } else if is_workbook {
             let workbook::Workbook { sheets, outside_cells } =
                 workbook::read_within_budget(file, &mut self.inflated_left)?;
@@ -254,6 +250,21 @@ impl Decoder {
             let hint = "save it as .docx, .xlsx, .ods or PDF; `--format file` shares it unchanged as a signed file";
             Err(IntakeError::new("it is an office document of a kind that is not read for indicators", hint))
         }
+    }
+
+    /// Decodes a Word document. `body` is the index of the archive member with its main text.
+    fn decode_word_document(
+        &mut self,
+        file: &[u8],
+        archive: &mut Archive<'_>,
+        body: usize,
+    ) -> Result<DecodedFile, IntakeError> {
+        let metadata = self.extract_text("Word document", file)?.other;
+        let xml = archive
+            .inflate(body, &mut self.inflated_left)
+            .map_err(|reason| unreadable_error("Word document", reason))?;
+        let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
+        word::decode_document(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
     }
 
     fn decode_archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {

@@ -114,8 +114,7 @@ fn count_hash_continuations<'t>(
     // Add up the hex digits at the start of each line. `complete` is the last line count that gave a whole hash.
     let mut length = start.len();
     let mut complete = None;
-    for (count, line) in (1..).zip(following) {
-        let Some(word) = find_hash_fragment(line, start) else { break };
+    for (count, word) in (1..).zip(list_hash_fragments(start, following)) {
         length += word.len();
 
         // A word that is a whole hash is the next entry, unless it completes an expected SHA-256 hash.
@@ -131,13 +130,23 @@ fn count_hash_continuations<'t>(
                 break;
             }
         }
+    }
+    complete
+}
+
+/// Lists the first words of the `following` lines, for as long as they can continue the hash that begins with `start`.
+fn list_hash_fragments<'t>(start: &str, following: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
+    let mut fragments = Vec::new();
+    for line in following {
+        let Some(word) = find_hash_fragment(line, start) else { break };
+        fragments.push(word);
 
         // Other text follows in this line, so the hash ends here.
         if word.len() < line.len() {
             break;
         }
     }
-    complete
+    fragments
 }
 
 /// Returns the line's first word if it can continue a hash: hexadecimal, and at most a little wider than `start`.

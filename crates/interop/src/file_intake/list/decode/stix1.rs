@@ -274,28 +274,30 @@ fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement
         return find_file_hashes(hashes);
     }
 
-    // Every field with a value or a reference is a condition.
-    let mut conditions = object
-        .descendants()
-        .filter(|field| !field.text.trim().is_empty() || field.attribute("object_reference").is_some());
     let is_mailbox = object.attribute("category") == Some("e-mail");
-
-    // Give up if there is a second condition, or if the address is a mail's recipient or is forged.
-    if conditions.nth(1).is_some()
-        || is_mailbox && object.is_attribute_true("is_destination")
-        || object.is_attribute_true("is_spoofed")
-    {
+    let is_recipient = is_mailbox && object.is_attribute_true("is_destination");
+    if has_several_conditions(object) || is_recipient || object.is_attribute_true("is_spoofed") {
         return Vec::new();
     }
 
     // Look up where this type of object keeps its value. An address marked as the source becomes `ip-src`.
     let is_source_address = object.is_attribute_true("is_source") && !is_mailbox;
-    let fields = FIELDS.into_iter().filter(|(name, ..)| is_type(name));
+    let mut fields = Vec::new();
+    for (object_type, path, kind) in FIELDS {
+        if is_type(object_type)
+            && let Some(field) = object.find_by_path(path)
+        {
+            fields.push((if is_source_address { "ip-src" } else { kind }, field));
+        }
+    }
     fields
-        .filter_map(|(_, path, kind)| {
-            Some((if is_source_address { "ip-src" } else { kind }, object.find_by_path(path)?))
-        })
-        .collect()
+}
+
+/// Whether more than one field of an object has a value or a reference, each of which a match must satisfy.
+fn has_several_conditions(object: &XmlElement) -> bool {
+    let is_condition =
+        |field: &&XmlElement| !field.text.trim().is_empty() || field.attribute("object_reference").is_some();
+    object.descendants().filter(is_condition).nth(1).is_some()
 }
 
 /// The hashes of a whole file. Others, such as an import hash, do not identify it.

@@ -33,13 +33,7 @@ impl ListReader<'_> {
 
         let is_strict =
             self.is_interrupted || table.separator == Separator::Spaces && !table.has_column(ColumnMeaning::Victim);
-        let fits = || {
-            let cells = table.separator.split(line);
-            // Read as a plain line, a row would have its unknown columns in the comment.
-            let is_short_row = table.has_header() && matches!(table.separator, Separator::Character(_));
-            cells.len() == table.columns.len() || is_short_row && cells.iter().any(|cell| cell::has_only_values(cell))
-        };
-        !is_strict || fits()
+        !is_strict || has_row_shape(table, line)
     }
 
     /// Reads a row of the current table, and returns the number of lines that it takes.
@@ -173,18 +167,8 @@ impl ListReader<'_> {
     ) -> Result<bool, IntakeError> {
         let Some(header) = Header::detect(cursor.lines) else { return Ok(false) };
 
-        // If a table is still running, compare the two headers. `known` counts their recognised column names.
-        if !self.is_interrupted
-            && let Some(table) = &self.table
-        {
-            let has_rows = table.filled.contains(&true);
-            let is_better = header.known > table.known || header.names_victims && header.known > 1;
-
-            // Where a new table is likely and the old one has data, one recognised name is enough (or none, if the
-            // old header had none either).
-            if !(is_better || is_fresh && has_rows && header.known >= table.known.min(1)) {
-                return Ok(false);
-            }
+        if !self.can_replace_current_table(&header, is_fresh) {
+            return Ok(false);
         }
 
         // Work out the columns from the header and the lines below it. The number of such attempts is limited.
@@ -202,6 +186,20 @@ impl ListReader<'_> {
         self.apply_line_labels(cursor, header.restriction_signs(), LabelScope::Section, LineOutcome::Header);
         self.previous = PreviousLine::Row;
         Ok(true)
+    }
+
+    /// Whether `header` may begin a new table: either none is running, or the header is convincing enough.
+    fn can_replace_current_table(&self, header: &Header, is_fresh: bool) -> bool {
+        let Some(table) = &self.table else { return true };
+        let is_better = header.known > table.known || (header.names_victims && header.known > 1);
+        if self.is_interrupted || is_better {
+            return true;
+        }
+
+        // Where a new table is likely and the old one has data, one recognised name is enough (or none, if the old
+        // header had none either).
+        let has_rows = table.filled.contains(&true);
+        is_fresh && has_rows && header.known >= table.known.min(1)
     }
 
     /// Tries to start a table without a header at the first line of a block.
@@ -242,6 +240,14 @@ impl ListReader<'_> {
             }
         }
     }
+}
+
+/// Whether a line has as many cells as the table, or has a value and stands below a CSV header.
+fn has_row_shape(table: &Table, line: &str) -> bool {
+    let cells = table.separator.split(line);
+    // Read as a plain line, a row would have its unknown columns in the comment.
+    let has_csv_header = table.has_header() && matches!(table.separator, Separator::Character(_));
+    cells.len() == table.columns.len() || (has_csv_header && cells.iter().any(|cell| cell::has_only_values(cell)))
 }
 
 /// Whether a row's only cell, though parsed as a name, is a heading or footer: it has a label or is a sentence.

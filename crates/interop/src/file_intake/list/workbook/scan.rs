@@ -256,19 +256,14 @@ impl OdsSizeScanner {
         self.last_column = self.columns;
         self.columns += repeats;
 
-        let mut attributes = element.attributes();
-        let is_value = |key: &str| key.starts_with("office:") || key == "table:formula" || key.ends_with("value-type");
-        if !attributes.with_checks(false).map_while(Result::ok).any(|attribute| is_value(attribute.key.as_ref())) {
+        if !has_value_attribute(element) {
             return Ok(());
         }
 
         self.last_filled_row = self.rows;
         self.last_filled_column = self.last_filled_column.max(self.columns);
         self.last_column = self.columns;
-        let values = ["string-value", "date-value", "time-value", "formula"];
-        self.count_text_bytes(
-            values.iter().filter_map(|name| find_attribute(element, name)).map(|value| value.len()).sum(),
-        );
+        self.count_text_bytes(sum_value_attribute_bytes(element));
         Ok(())
     }
 
@@ -298,4 +293,16 @@ impl OdsSizeScanner {
     const fn total_area(&self) -> usize {
         self.area.saturating_add(self.last_filled_row.saturating_mul(self.last_filled_column))
     }
+}
+
+/// Whether an OpenDocument cell has a value or a formula, rather than only a style.
+fn has_value_attribute(cell: &BytesStart<'_>) -> bool {
+    let is_value = |key: &str| key.starts_with("office:") || key == "table:formula" || key.ends_with("value-type");
+    cell.attributes().with_checks(false).map_while(Result::ok).any(|attribute| is_value(attribute.key.as_ref()))
+}
+
+/// Adds up the lengths of the texts that an OpenDocument cell keeps in its attributes.
+fn sum_value_attribute_bytes(cell: &BytesStart<'_>) -> usize {
+    let names = ["string-value", "date-value", "time-value", "formula"];
+    names.iter().filter_map(|name| find_attribute(cell, name)).map(|value| value.len()).sum()
 }
