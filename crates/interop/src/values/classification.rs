@@ -31,7 +31,7 @@ impl HostRole {
             "blacklist" | "c2-server" | "dga-domain" | "malware" | "malware-configuration" => Self::Infrastructure,
             "malware-distribution" | "masquerade" | "phishing" | "social-engineering" => Self::Infrastructure,
 
-            // Worth knowing about, but no attack in itself.
+            // Worth knowing about, but not an attack in itself.
             "copyright" | "harmful-speech" | "proxy" | "tor" | "violence" => Self::Informational,
 
             // The host has been harmed, or is open to attack.

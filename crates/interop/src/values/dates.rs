@@ -75,47 +75,46 @@ impl StatedDates {
     }
 
     /// Reads the date that one field of a document states, if any: either when its author reported it, or when the
-    /// activity was observed. A document can have many dates of reporting, so each gets a rank. The date of the
-    /// document itself (`OF_OBJECT`) beats the creation of a report in it (`OF_HEADING`), which beats that of any
-    /// other part.
+    /// activity was observed.
     fn from_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
-        let type_name = unit.type_name.as_str();
-        // Ignore the vaguer copies of a time that the hub derives for redaction. The author did not state those.
-        let time = || if field.coarser_of().is_some() { None } else { parse_plausible_time(&text(field)?) };
-        let reported = |rank: u8, time: Option<u64>| Some(Self { reported: Some((rank, time?)), observed: None });
-        let is_stix_property = || unit.kind == UnitKind::Object && is_stix_property(field);
-
-        match keys(field).next_back()? {
-            // STIX. Objects such as identities are reused, so their creation says nothing about this document.
-            "published" if type_name == "report" && is_stix_property() => reported(OF_OBJECT, time()),
-            "created" if is_stix_property() && !STIX_REUSED.contains(&type_name) => {
-                let is_heading = matches!(type_name, "report" | "grouping" | "incident");
-                reported(if is_heading { OF_HEADING } else { OF_PART }, time())
-            }
-
-            // CSAF, IntelMQ and detection rules.
-            "initial_release_date" => reported(OF_OBJECT, time()),
-            "time.observation" => reported(OF_PART, time()),
-            "text" if matches!(type_name, "sigma" | "yara") => reported(OF_PART, parse_rule_date(&text(field)?)),
-
-            // Times of the activity itself, in any format.
+        let reported = match keys(field).next_back()? {
+            // Times of the activity itself are kept as a period, here of a single instant.
             "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
             | "aware_at" => {
-                let time = time().filter(|time| is_observation(unit, field, *time))?;
-
-                // Observations are kept as a period, here of a single instant.
-                Some(Self { reported: None, observed: Some((time, time)) })
+                let time = parse_stated_time(field).filter(|time| is_observation(unit, field, *time))?;
+                return Some(Self { reported: None, observed: Some((time, time)) });
             }
-
-            // The object's own date, such as that of a MISP event.
-            key if (key == "date" || unit.kind == UnitKind::Container)
-                && schema.roles(unit, field).has(FieldRoles::DATE) =>
-            {
-                reported(OF_OBJECT, time())
-            }
-            _ => None,
-        }
+            "text" if matches!(unit.type_name.as_str(), "sigma" | "yara") => (OF_PART, parse_rule_date(&text(field)?)?),
+            key => (rank_reporting_date(schema, unit, field, key)?, parse_stated_time(field)?),
+        };
+        Some(Self { reported: Some(reported), observed: None })
     }
+}
+
+/// Ranks a field by how well it says when its document was reported. The date of the document itself beats the
+/// creation of a report in it, which beats that of any other part. `None` if the field is not such a date.
+fn rank_reporting_date(schema: &dyn Schema, unit: &Unit, field: &Attribute, key: &str) -> Option<u8> {
+    let is_stix = || unit.kind == UnitKind::Object && is_stix_property(field);
+    match (key, unit.type_name.as_str()) {
+        ("published", "report") if is_stix() => Some(OF_OBJECT),
+        ("created", "report" | "grouping" | "incident") if is_stix() => Some(OF_HEADING),
+        ("created", type_name) if is_stix() && !STIX_REUSED.contains(&type_name) => Some(OF_PART),
+
+        // CSAF and IntelMQ.
+        ("initial_release_date", _) => Some(OF_OBJECT),
+        ("time.observation", _) => Some(OF_PART),
+
+        // The object's own date, such as that of a MISP event.
+        _ if key == "date" || unit.kind == UnitKind::Container => {
+            schema.roles(unit, field).has(FieldRoles::DATE).then_some(OF_OBJECT)
+        }
+        _ => None,
+    }
+}
+
+/// Parses a field's time, unless it is one of the vaguer copies that the hub derives for redaction.
+fn parse_stated_time(field: &Attribute) -> Option<u64> {
+    if field.coarser_of().is_some() { None } else { parse_plausible_time(&text(field)?) }
 }
 
 fn is_stix_property(field: &Attribute) -> bool {

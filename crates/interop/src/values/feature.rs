@@ -64,25 +64,45 @@ pub enum ObjectFeature {
 /// Calls `visit` for each occurrence of a feature in an object.
 pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(ObjectFeature, OccurrenceEffect)) {
     let cited = citations(schema, units);
-
-    // In STIX, an indicator's values are units of their own, without its description.
-    let described =
-        units.of_kind(UnitKind::Object).filter(|unit| describes_publicly_available_file(unit, "description"));
-    let tools = BTreeSet::from_iter(described.filter_map(|unit| stix_object_path_step(&unit).cloned()));
-    let sections = units.of_kind(UnitKind::Object).filter(|unit| SECTION_OBJECTS.contains(&unit.type_name.as_str()));
-    let sections = BTreeSet::from_iter(sections.filter_map(|unit| find_enclosing_member(&unit, "Object").cloned()));
-    let is_stock = |unit: &Unit| {
-        describes_publicly_available_file(unit, "comment")
-            || stix_object_path_step(unit).is_some_and(|object| tools.contains(object))
-            || find_enclosing_member(unit, "Object").is_some_and(|object| sections.contains(object))
-    };
+    let common_files = CommonFiles::from_units(units);
 
     for (position, unit) in units.iter().enumerate() {
         let is_cited = cited.contains(&position);
         for (feature, effect) in collect_unit_features(schema, &unit) {
             let is_hash = matches!(feature, ObjectFeature::Value(Observable::Digest(_) | Observable::FuzzyHash(_)));
-            visit(feature, if is_cited || (is_hash && is_stock(&unit)) { OccurrenceEffect::Counts } else { effect });
+            let only_counts = is_cited || (is_hash && common_files.contains_unit(&unit));
+            visit(feature, if only_counts { OccurrenceEffect::Counts } else { effect });
         }
+    }
+}
+
+/// The elements of an object whose hashes unrelated attacks share.
+struct CommonFiles {
+    /// STIX objects that describe a public tool. Their values are units of their own, without that description.
+    tools: BTreeSet<PathStep>,
+    /// MISP objects for a section of a program.
+    sections: BTreeSet<PathStep>,
+}
+
+impl CommonFiles {
+    fn from_units(units: &Units) -> Self {
+        let mut files = Self { tools: BTreeSet::new(), sections: BTreeSet::new() };
+        for unit in units.of_kind(UnitKind::Object) {
+            if describes_publicly_available_file(&unit, "description") {
+                files.tools.extend(stix_object_path_step(&unit).cloned());
+            }
+            if SECTION_OBJECTS.contains(&unit.type_name.as_str()) {
+                files.sections.extend(find_enclosing_member(&unit, "Object").cloned());
+            }
+        }
+        files
+    }
+
+    /// Whether a unit is about a common file, by its own comment or by the element around it.
+    fn contains_unit(&self, unit: &Unit) -> bool {
+        describes_publicly_available_file(unit, "comment")
+            || stix_object_path_step(unit).is_some_and(|object| self.tools.contains(object))
+            || find_enclosing_member(unit, "Object").is_some_and(|object| self.sections.contains(object))
     }
 }
 

@@ -41,23 +41,7 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
 
     // Skip the vaguer copies of values that the hub derives for redaction.
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
-        let key = keys(field).next_back().unwrap_or_default();
-        if is_never_searched(field, key) {
-            continue;
-        }
-
-        let roles = schema.roles(unit, field);
-        if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
-            // A body that is not prose is the source of a detection rule, of which only the metadata is searched.
-            if let Some(source) = text(field) {
-                found.extend(rule::extract_passages(&unit.type_name, &source));
-            }
-        } else if let Some(place) = classify_field(unit, &siblings, field, key, roles)
-            && let Some(text) = text(field)
-        {
-            // STIX stores an attack technique's id, such as T1566, apart from its name. Index them together.
-            found.push(Passage { place, text: append_technique_id(unit, &siblings, place, text) });
-        }
+        add_field_passages(schema, unit, &siblings, field, &mut found);
     }
 
     // Ask whether the element is deleted only if there is something to discard.
@@ -65,6 +49,33 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
         found.clear();
     }
     found
+}
+
+/// Adds the passages of one field of `unit` to `found`.
+fn add_field_passages<'u>(
+    schema: &dyn Schema,
+    unit: &'u Unit,
+    siblings: &SiblingFields<'u>,
+    field: &'u Attribute,
+    found: &mut Vec<Passage<'u>>,
+) {
+    let key = keys(field).next_back().unwrap_or_default();
+    if is_never_searched(field, key) {
+        return;
+    }
+
+    let roles = schema.roles(unit, field);
+    if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
+        // A body that is not prose is the source of a detection rule, of which only the metadata is searched.
+        if let Some(source) = text(field) {
+            found.extend(rule::extract_passages(&unit.type_name, &source));
+        }
+    } else if let Some(place) = classify_field(unit, siblings, field, key, roles)
+        && let Some(text) = text(field)
+    {
+        // STIX stores an attack technique's id, such as T1566, apart from its name. Index them together.
+        found.push(Passage { place, text: append_technique_id(unit, siblings, place, text) });
+    }
 }
 
 /// Recognises the most common fields without a passage, because looking up their roles would dominate the cost.
@@ -113,8 +124,8 @@ fn classify_field(
     classify_by_key(unit, siblings, field, key, roles)
 }
 
-/// Decides as what full-text search indexes a field that is no title, tag or value: for example as a description, a
-/// name, or a topic such as a malware family. Returns `None` if it is not indexed. `key` is the last key of the
+/// Decides as what full-text search indexes a field that is not a title, tag or value: for example as a description,
+/// a name, or a topic such as a malware family. Returns `None` if it is not indexed. `key` is the last key of the
 /// field's path, `roles` is what its format says about it, and `siblings` caches lookups of the other fields in
 /// `unit`.
 fn classify_by_key(
@@ -124,20 +135,15 @@ fn classify_by_key(
     key: &str,
     roles: FieldRoles,
 ) -> Option<PassageKind> {
-    let has_role = |role| roles.has(role);
-
-    // Free text that also has the role `TIME` is a catch-all of unknown content, such as a feed's raw field.
-    let is_prose = has_role(FieldRoles::PROSE) && has_role(FieldRoles::FREE_TEXT) && !has_role(FieldRoles::TIME);
-    let is_creator = has_role(FieldRoles::ATTRIBUTION) && has_role(FieldRoles::PUBLIC);
-    let is_of_stix_object = || unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]);
-
     match key {
         // A rule's values are covered by value search.
         "mentions" => None,
-        _ if is_prose || has_role(FieldRoles::COMMENT) => Some(PassageKind::Description),
+        _ if is_description(roles) => Some(PassageKind::Description),
 
         // Names in STIX and MISP. The type of their element says what they name.
-        "name" if is_of_stix_object() => classify_stix_name(&unit.type_name, roles),
+        "name" if unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]) => {
+            classify_stix_name(&unit.type_name, roles)
+        }
         "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
 
         // An entry of a MISP catalogue (galaxy), whose `type` says whether it is an actor, malware or the like.
@@ -156,10 +162,21 @@ fn classify_by_key(
         "model_numbers" | "skus" => Some(PassageKind::Topic(TopicKind::Product)),
         "synonyms" | "x_mitre_aliases" | "external_id" => Some(PassageKind::Name),
 
-        // Any other proper name, except that of the document's own creator.
-        _ if has_role(FieldRoles::NAME) && !has_role(FieldRoles::PROSE) && !is_creator => Some(PassageKind::Name),
-        _ => None,
+        _ => is_searchable_name(roles).then_some(PassageKind::Name),
     }
+}
+
+/// Whether a field with these roles is prose or a comment.
+fn is_description(roles: FieldRoles) -> bool {
+    // Free text that also has the role `TIME` is a catch-all of unknown content, such as a feed's raw field.
+    let is_prose = roles.has(FieldRoles::PROSE) && roles.has(FieldRoles::FREE_TEXT) && !roles.has(FieldRoles::TIME);
+    is_prose || roles.has(FieldRoles::COMMENT)
+}
+
+/// Whether a field with these roles is a proper name, other than that of the document's own creator.
+fn is_searchable_name(roles: FieldRoles) -> bool {
+    let is_creator = roles.has(FieldRoles::ATTRIBUTION) && roles.has(FieldRoles::PUBLIC);
+    roles.has(FieldRoles::NAME) && !roles.has(FieldRoles::PROSE) && !is_creator
 }
 
 /// Only names and free text are passages. Addresses, hashes and the like are covered by value search.

@@ -123,6 +123,14 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
             self.finish_word();
         }
 
+        self.append_to_word(character, source);
+        if is_ideograph(character) {
+            self.finish_word();
+        }
+    }
+
+    /// Extends the current word and its source range. Characters beyond the length limit are not stored.
+    fn append_to_word(&mut self, character: char, source: Range<usize>) {
         if self.word.is_empty() {
             self.source.start = source.start;
         }
@@ -130,12 +138,8 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
             self.word.push(character);
         }
         self.source.end = source.end;
-        self.has_digit |= is_digit;
-        self.letters += usize::from(!is_digit);
-
-        if is_ideograph(character) {
-            self.finish_word();
-        }
+        self.has_digit |= character.is_ascii_digit();
+        self.letters += usize::from(!character.is_ascii_digit());
     }
 
     fn finish_word(&mut self) {

@@ -176,6 +176,9 @@ fn parse_document(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError>
     if parser.peek().is_none() { Ok(value) } else { Err(parser.error_at_offset(JsonErrorKind::Trailing)) }
 }
 
+/// The decoded key of an object's member.
+type Key<'a> = Cow<'a, str>;
+
 struct Parser<'a> {
     text: &'a str,
     bytes: &'a [u8],
@@ -245,10 +248,7 @@ impl<'a> Parser<'a> {
 
             let start = self.offset;
             let key = self.parse_key()?;
-
-            // Most objects are small, so the first keys are compared one by one, and only later ones go into a set.
-            let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| *known == key);
-            if is_among_first || (members.len() >= KEYS_SCANNED && !later_keys.insert(key.clone())) {
+            if !record_key_if_new(&key, &members, &mut later_keys) {
                 return Err(JsonError { offset: start, fault: JsonErrorKind::DuplicateKey });
             }
 
@@ -256,13 +256,20 @@ impl<'a> Parser<'a> {
             self.expect_byte(b':')?;
             members.push((key, self.parse_value(depth + 1)?));
 
-            // After a member, the object either ends or continues with a comma.
-            self.skip_space();
-            if self.consume_byte(b'}') {
+            if self.consume_end_or_comma(b'}')? {
                 return Ok(members);
             }
-            self.expect_byte(b',')?;
         }
+    }
+
+    /// Consumes what follows a member: the `closing` bracket or a comma. Returns whether the container has ended.
+    fn consume_end_or_comma(&mut self, closing: u8) -> Result<bool, JsonError> {
+        self.skip_space();
+        if self.consume_byte(closing) {
+            return Ok(true);
+        }
+        self.expect_byte(b',')?;
+        Ok(false)
     }
 
     /// Parses the key at the current position. It is copied only if it has escapes.
@@ -299,26 +306,32 @@ impl<'a> Parser<'a> {
             let member = self.parse_value(depth + 1)?;
 
             // Parsed members take many times the memory of their text, so drop them once the array proves long.
-            // That needs a document with many values, and `long_levels` limits how deeply long arrays may nest.
-            let is_long =
-                self.long_levels > 0 && self.values > self.values_kept && self.offset - start > ARRAY_BYTES_KEPT;
-            if is_long {
-                members = Vec::new();
-            } else {
-                members.push(member);
+            if self.is_long_array(start) {
+                drop((member, members));
+                return self.validate_rest_of_array(start, depth).map(Kind::Long);
             }
 
-            // After a member, the array either ends or continues with a comma.
-            let inside = self.text_since(start);
-            self.skip_space();
-            if self.consume_byte(b']') {
-                return Ok(if is_long {
-                    Kind::Long(LongArray { inside, long_levels: self.long_levels - 1 })
-                } else {
-                    Kind::Array(members)
-                });
+            members.push(member);
+            if self.consume_end_or_comma(b']')? {
+                return Ok(Kind::Array(members));
             }
-            self.expect_byte(b',')?;
+        }
+    }
+
+    /// Whether the array that began at `start` is too long to keep its members. That needs a document with many
+    /// values, and `long_levels` limits how deeply long arrays may nest.
+    fn is_long_array(&self, start: usize) -> bool {
+        self.long_levels > 0 && self.values > self.values_kept && self.offset - start > ARRAY_BYTES_KEPT
+    }
+
+    /// Validates the remaining members of the array that began at `start`, and keeps only its text.
+    fn validate_rest_of_array(&mut self, start: usize, depth: usize) -> Result<LongArray<'a>, JsonError> {
+        loop {
+            let inside = self.text_since(start);
+            if self.consume_end_or_comma(b']')? {
+                return Ok(LongArray { inside, long_levels: self.long_levels - 1 });
+            }
+            self.parse_value(depth + 1)?;
         }
     }
 
@@ -466,6 +479,13 @@ impl<'a> Parser<'a> {
     fn error_at_offset(&self, fault: JsonErrorKind) -> JsonError {
         JsonError { offset: self.offset, fault }
     }
+}
+
+/// Returns whether `key` is new among an object's `members`. Most objects are small, so the first keys are compared
+/// one by one, and only later ones are recorded in `later_keys`.
+fn record_key_if_new<'a>(key: &Key<'a>, members: &[(Key<'a>, Value<'a>)], later_keys: &mut BTreeSet<Key<'a>>) -> bool {
+    let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| known == key);
+    !is_among_first && (members.len() < KEYS_SCANNED || later_keys.insert(key.clone()))
 }
 
 /// The number of bytes before the first quote, backslash or control character. Tests eight at a time.

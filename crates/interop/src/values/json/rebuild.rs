@@ -49,35 +49,48 @@ pub fn each_member(
     mut visit: impl FnMut(RebuiltMember) -> Result<(), RebuildError>,
 ) -> Result<(), RebuildError> {
     let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
-    let depth = list.len() + 1;
 
     // A copy with withheld parts is sorted by handling rules, so the units of one member can be far apart. Find the
     // last of each first, to know when a member is complete.
     let last_units = find_last_units(units, &list)?;
 
-    let mut unfinished = HashMap::new();
+    let mut assembler = MemberAssembler { depth: list.len() + 1, unfinished: HashMap::new() };
     for (number, unit) in units.iter().enumerate() {
         // `step` identifies the member that this unit belongs to. Units outside the array are skipped.
         let Some(step) = find_member_step(&unit, &list)? else { continue };
         let is_last = last_units.get(step) == Some(&number);
 
-        // Fast path: most members are one unit, which can be written without building a tree.
-        let is_only_unit = is_last && !unfinished.contains_key(step);
-        if is_only_unit && let Some(member) = serialise_unit(&unit, step, depth) {
+        if let Some(member) = assembler.add_unit(&unit, step, is_last)? {
             visit(member)?;
-            continue;
-        }
-
-        // Otherwise collect the member's units until its last one arrives.
-        let mut member = unfinished.remove(step).unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
-        member.add_unit(&unit, depth)?;
-        if is_last {
-            visit(member.finish(step.clone()))?;
-        } else {
-            unfinished.insert(step.clone(), member);
         }
     }
     Ok(())
+}
+
+/// Collects the units of an array's members until each member is complete.
+struct MemberAssembler {
+    /// The number of path steps that lead to a member.
+    depth: usize,
+    unfinished: HashMap<PathStep, PartialMember>,
+}
+
+impl MemberAssembler {
+    /// Adds a unit to the member at `step`, and returns that member if the unit is its last.
+    fn add_unit(&mut self, unit: &Unit, step: &PathStep, is_last: bool) -> Result<Option<RebuiltMember>, RebuildError> {
+        // Fast path: most members are one unit, which can be written without building a tree.
+        let is_only_unit = is_last && !self.unfinished.contains_key(step);
+        if is_only_unit && let Some(member) = serialise_unit(unit, step, self.depth) {
+            return Ok(Some(member));
+        }
+
+        let mut member = self.unfinished.remove(step).unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
+        member.add_unit(unit, self.depth)?;
+        if is_last {
+            return Ok(Some(member.finish(step.clone())));
+        }
+        self.unfinished.insert(step.clone(), member);
+        Ok(None)
+    }
 }
 
 /// Finds the number of the last unit of each member of the array at `list`.

@@ -148,10 +148,14 @@ impl JsonSplitter<'_> {
     ) -> Result<(), ParseError> {
         let unit = self.open_unit(spec.kind, spec.type_name, spec.uuid, marking.clone());
         self.split_value(value, place, EnclosingUnit { unit, marking })?;
+        self.add_derived_units(spec.derived, marking)
+    }
 
-        // Derived units are not in the document, so they go below a reserved step that no JSON member can have.
+    /// Adds the units derived from the one at the current path, whose marking is `marking`. They are not in the
+    /// document, so they go below a reserved step that no JSON member can have.
+    fn add_derived_units(&mut self, derived_units: Vec<DerivedUnit>, marking: &Marking) -> Result<(), ParseError> {
         let mut steps = PathStepAllocator::default();
-        for derived in spec.derived {
+        for derived in derived_units {
             // A derived unit is at least as restricted as its source. Its path names it by its UUID if possible.
             let derived_marking = derived.marking.merge(marking);
             let uuid_step = derived.uuid.map(|uuid| PathStep::Uuid(uuid.0));
@@ -186,21 +190,7 @@ impl JsonSplitter<'_> {
         enclosing: EnclosingUnit<'_>,
     ) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Object(members) if !members.is_empty() => {
-                // Keep two paths in step: `place` is shown to the format, and `self.path` is stored with each
-                // field.
-                let mut place = place.to_vec();
-                for (key, member) in members {
-                    place.push(Step::Key(key));
-                    self.path.push(PathStep::Key(key.as_ref().into()));
-                    self.split_member(member, &place, enclosing)?;
-
-                    // This pops `self.path` and, back in the outermost unit, closes the units that are complete.
-                    self.leave_member_and_maybe_flush(enclosing);
-                    place.pop();
-                }
-                Ok(())
-            }
+            Kind::Object(members) if !members.is_empty() => self.split_object(value, place, enclosing),
 
             // If a unit starts anywhere in an array, each member becomes a unit, which preserves their order.
             Kind::Array(_) | Kind::Long(_) if self.contains_unit(value, place)? => {
@@ -210,6 +200,25 @@ impl JsonSplitter<'_> {
             // No unit starts in here, so add the value's leaves to the enclosing unit.
             _ => self.flatten_value(value, enclosing),
         }
+    }
+
+    /// Distributes each member of an object among units.
+    fn split_object(
+        &mut self,
+        object: &Value<'_>,
+        place: &[Step<'_>],
+        enclosing: EnclosingUnit<'_>,
+    ) -> Result<(), ParseError> {
+        // Keep two paths in step: `place` is shown to the format, and `self.path` is stored with each field.
+        let mut place = place.to_vec();
+        for (key, member) in object.fields() {
+            place.push(Step::Key(key));
+            self.path.push(PathStep::Key(key.into()));
+            self.split_member(member, &place, enclosing)?;
+            self.leave_member_and_maybe_flush(enclosing);
+            place.pop();
+        }
+        Ok(())
     }
 
     /// Starts a unit at an object's member if the format's rule says so, and descends into it.

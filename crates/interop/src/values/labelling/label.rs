@@ -67,7 +67,6 @@ impl<'t> Label<'t> {
         // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
         let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(fold_to_skeleton).collect();
         let joined = words.concat();
-        let has_word = |word: &str| words.iter().any(|known| known == word);
 
         // `tlp:ex:chr` is the Chatham House Rule: the source must not be named.
         let mut labels = Vec::new();
@@ -78,18 +77,23 @@ impl<'t> Label<'t> {
         // Take the strictest level named. A `tlp:` with nothing readable after it holds the element for review.
         if let Some(level) = Self::find_strictest_level(&words, &joined) {
             labels.extend(level);
-        } else if labels.is_empty() && has_word("tlp") && has_tlp_assignment(text) {
+        } else if labels.is_empty() && words.iter().any(|word| word == "tlp") && has_tlp_assignment(text) {
             labels.push(Self::Held(HeldReason::UnknownLabel));
         }
 
-        // PAP limits what readers may do. Take the stricter of these two; the other levels are below the default.
+        labels.extend(Self::find_restrictive_pap(&words, &joined).map(Self::Pap));
+        labels
+    }
+
+    /// Finds PAP:RED, or else PAP:AMBER, among folded `words`. The other levels are below the default.
+    fn find_restrictive_pap(words: &[String], joined: &str) -> Option<Pap> {
+        let has_word = |word: &str| words.iter().any(|known| known == word);
         for (name, level) in [("papred", Pap::Red), ("papamber", Pap::Amber)] {
             if has_word(name) || (has_word("pap") && joined.contains(name)) {
-                labels.push(Self::Pap(level));
-                break;
+                return Some(level);
             }
         }
-        labels
+        None
     }
 
     /// Returns the labels that the strictest colour among folded `words` implies, or `None` if they name no colour.
@@ -112,7 +116,7 @@ impl<'t> Label<'t> {
 
     /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label, such as
     /// `tlp:rde` or `tlp:red` with a Cyrillic letter, still restricts what it is attached to. `Held` means that a
-    /// person must review that element before it is shared, and `Other` that the tag is no label.
+    /// person must review that element before it is shared, and `Other` that the tag is not a label.
     fn classify_other_tag(name: &str) -> Self {
         // These tags belong to a classification scheme, but say "not classified".
         if UNPROTECTED.iter().any(|tag| tag.eq_ignore_ascii_case(name)) {

@@ -91,25 +91,16 @@ fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usi
 /// becomes `evil.com`, and `(at)` becomes `@`. Round brackets are valid in the path of a URL, and stay there.
 fn replace_bracketed_symbols(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // Track whether a URL's path has begun, since looking back at each bracket would take quadratic time.
-    // Replacements keep their slashes, so they do not invalidate these flags.
-    let mut has_scheme = false;
-    let mut has_path = false;
+    let mut position = UrlPosition::default();
 
     for c in text.chars() {
         out.push(c);
-        if !has_scheme && c == '/' && out.ends_with("://") {
-            // The first slash of `://` was taken for the start of a path. Correct that.
-            has_scheme = true;
-            has_path = false;
-        } else if matches!(c, '/' | '?' | '#') {
-            has_path = true;
-        }
+        position.advance_past_character(c, &out);
 
         // Matching at the end of the output also handles nested forms, when their closing bracket arrives.
         let replacement = match c {
             ']' | '}' => match_symbol_at_end(&out, &BRACKETED),
-            ')' if !has_path => match_symbol_at_end(&out, &ROUND),
+            ')' if !position.has_path => match_symbol_at_end(&out, &ROUND),
             _ => None,
         };
         if let Some((start, plain)) = replacement {
@@ -118,6 +109,27 @@ fn replace_bracketed_symbols(text: &str) -> String {
         }
     }
     out
+}
+
+/// How far a scan has got in a URL. Looking back at each bracket instead would take quadratic time. Replacements
+/// keep their slashes, so they do not invalidate it.
+#[derive(Default)]
+struct UrlPosition {
+    has_scheme: bool,
+    has_path: bool,
+}
+
+impl UrlPosition {
+    /// Moves past `last`, the final character of the text `scanned` so far.
+    fn advance_past_character(&mut self, last: char, scanned: &str) {
+        if !self.has_scheme && last == '/' && scanned.ends_with("://") {
+            // The first slash of `://` was taken for the start of a path. Correct that.
+            self.has_scheme = true;
+            self.has_path = false;
+        } else if matches!(last, '/' | '?' | '#') {
+            self.has_path = true;
+        }
+    }
 }
 
 /// If the text ends with one of `forms`, returns its offset and replacement.

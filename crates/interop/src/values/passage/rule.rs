@@ -60,26 +60,38 @@ fn read_yara_metadata(source: &str) -> Vec<(PassageKind, &str)> {
 
 /// The key and value of the next field of `meta`, and what follows it. `None` at the end of the section.
 fn parse_yara_field(text: &str) -> Option<(&str, &str, &str)> {
-    let mut text = text.trim_start();
-
-    // Skip comments.
-    while let Some(end) = [("//", "\n"), ("/*", "*/")].iter().find_map(|it| text.starts_with(it.0).then_some(it.1)) {
-        text = text.split_once(end)?.1.trim_start();
-    }
-
+    let text = skip_whitespace_and_comments(text)?;
     let (key, rest) = text.split_at_checked(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')?)?;
     let rest = rest.trim_start().strip_prefix('=')?.trim_start();
-    let Some(quoted) = rest.strip_prefix('"') else {
-        return rest.split_once(char::is_whitespace).map(|(value, after)| (key, value, after));
-    };
 
+    let (value, after) = match rest.strip_prefix('"') {
+        Some(quoted) => split_at_closing_quote(quoted)?,
+        None => rest.split_once(char::is_whitespace)?,
+    };
+    Some((key, value, after))
+}
+
+/// Returns the text from its first token on. `None` if a comment does not end.
+fn skip_whitespace_and_comments(mut text: &str) -> Option<&str> {
+    loop {
+        text = text.trim_start();
+        let comment_end = match text.get(..2) {
+            Some("//") => "\n",
+            Some("/*") => "*/",
+            _ => return Some(text),
+        };
+        (_, text) = text.split_once(comment_end)?;
+    }
+}
+
+/// Splits a text at the first quotation mark that no backslash escapes.
+fn split_at_closing_quote(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
-    let (value, after) = quoted.split_once(|c: char| {
+    text.split_once(|c: char| {
         let is_end = c == '"' && !is_escaped;
         is_escaped = c == '\\' && !is_escaped;
         is_end
-    })?;
-    Some((key, value, after))
+    })
 }
 
 /// YARA prescribes no keys. These are the ones that public rule sets use.
