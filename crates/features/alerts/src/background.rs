@@ -89,11 +89,16 @@ impl AlertService {
         }
     }
 
-    /// Logs any unlogged alert lifecycle steps and sends the newest pending receipt. Returns whether more may be pending.
+    /// Logs pending lifecycle steps, withdraws orphaned early warnings and sends one receipt. Returns whether more
+    /// receipts may be pending.
     pub(crate) fn log_steps_and_send_receipt(&self) -> Result<bool, ServiceError> {
         self.log_pending_alert_steps()?;
         self.withdraw_orphaned_warnings()?;
+        self.send_next_receipt()
+    }
 
+    /// Sends the newest receipt that is due and allowed. Returns `false` if there is none.
+    fn send_next_receipt(&self) -> Result<bool, ServiceError> {
         loop {
             let Some(id) = self.index.lock().unreceipted.pop_last() else { return Ok(false) };
             match self.send_receipt(&id) {

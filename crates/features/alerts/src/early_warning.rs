@@ -92,10 +92,8 @@ impl AlertService {
         let members = self.list_early_warning_members();
 
         // Only members can acknowledge, so a warning that goes to channels alone has no deadline.
-        let mut warning = compose_warning(&source, form, opened.handle().stored.0);
-        if !members.is_empty() {
-            warning.acknowledge_by = default_deadline(source.severity, now);
-        }
+        let acknowledge_by = if members.is_empty() { None } else { default_deadline(source.severity, now) };
+        let mut warning = Alert { acknowledge_by, ..compose_warning(&source, form, opened.handle().stored.0) };
         warning.faults().into_result()?;
 
         // Work out which member hubs would get it, after clearing optional fields that may identify a victim or a
@@ -171,6 +169,7 @@ impl AlertService {
         Ok(None)
     }
 
+    /// Says why the alert `source` cannot be forwarded as an early warning now, if it cannot.
     fn find_early_warning_obstacle(
         &self,
         id: &ObjectUuid,
@@ -178,20 +177,26 @@ impl AlertService {
         is_own: bool,
     ) -> Result<Option<String>, ServiceError> {
         let sent = self.refresh_index()?.early_warnings_about(id).find(|row| row.own && !row.cleared).cloned();
-        Ok(if source.warns_of.is_some() {
-            Some("this alert is already an early warning".to_owned())
-        } else if source.cleared {
-            Some("the all-clear has already been given for this alert".to_owned())
-        } else if let Some(sent) = sent {
+        if source.warns_of.is_some() {
+            return Ok(Some("this alert is already an early warning".to_owned()));
+        }
+        if source.cleared {
+            return Ok(Some("the all-clear has already been given for this alert".to_owned()));
+        }
+
+        if let Some(sent) = sent {
             let id = sent.id().hyphenated();
             let at = format_utc_time(sent.handle.stored.0);
-            Some(format!("early warning {id} was sent at {at}; update that one"))
-        } else if !is_own && source.tlp > Tlp::Green {
-            let tlp = source.tlp;
-            Some(format!("another hub's {tlp} alert must not be passed on; ask that hub to send the early warning"))
-        } else {
-            self.publisher.check_ready().err()
-        })
+            return Ok(Some(format!("early warning {id} was sent at {at}; update that one")));
+        }
+
+        let tlp = source.tlp;
+        if !is_own && tlp > Tlp::Green {
+            return Ok(Some(format!(
+                "another hub's {tlp} alert must not be passed on; ask that hub to send the early warning"
+            )));
+        }
+        Ok(self.publisher.check_ready().err())
     }
 
     /// Whether policy requires a second person's approval to send this warning to any hub. Policy does not see mail and webhook

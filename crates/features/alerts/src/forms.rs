@@ -4,7 +4,7 @@
 use cresset_interop::alert::FieldErrors;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
 /// Maximum size of a form as JSON, in bytes.
@@ -25,17 +25,19 @@ pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, F
         serde_json::from_slice(body).map_err(|error| FieldErrors::of("body", format!("invalid JSON: {error}")))?;
     let Value::Object(fields) = &document else { return Err(FieldErrors::of("body", "must be a JSON object")) };
 
-    T::deserialize(&document).map_err(|error| {
-        // Serde does not say where it failed. Every field is optional, so each can be tried alone.
-        let shortened = |text: &str| text.chars().take(300).collect::<String>();
-        let mut faults = FieldErrors::default();
-        for (name, value) in fields.iter().take(FIELDS_MAX) {
-            if let Err(error) = T::deserialize(json!({ name: value })) {
-                faults.add(&shortened(name), shortened(&error.to_string()));
-            }
+    T::deserialize(&document).map_err(|error| locate_field_errors::<T>(fields, &error))
+}
+
+/// Finds the fields that caused `error`, which serde does not name. Every field is optional, so each is tried alone.
+fn locate_field_errors<T: DeserializeOwned>(fields: &Map<String, Value>, error: &serde_json::Error) -> FieldErrors {
+    let shortened = |text: &str| text.chars().take(300).collect::<String>();
+    let mut faults = FieldErrors::default();
+    for (name, value) in fields.iter().take(FIELDS_MAX) {
+        if let Err(error) = T::deserialize(json!({ name: value })) {
+            faults.add(&shortened(name), shortened(&error.to_string()));
         }
-        faults.into_result().err().unwrap_or_else(|| FieldErrors::of("body", shortened(&error.to_string())))
-    })
+    }
+    faults.into_result().err().unwrap_or_else(|| FieldErrors::of("body", shortened(&error.to_string())))
 }
 
 /// A new alert.

@@ -112,6 +112,19 @@ impl AlertIndex {
         self.iter_referrers(*id).filter_map(|id| self.alerts.get(id))
     }
 
+    /// Collects the messages about `id`, their replies, and the message `id` itself, without receipts and
+    /// acknowledgements.
+    pub(crate) fn collect_thread(&self, id: &ObjectUuid) -> Vec<Arc<MessageRow>> {
+        let mut rows = Vec::new();
+        for row in self.messages_about(id).filter(|row| !row.is_receipt_or_acknowledgement()) {
+            rows.push(row.clone());
+            rows.extend(self.messages_about(&row.handle.object.uuid).cloned());
+        }
+        rows.extend(self.messages.get(id).cloned());
+        rows.retain(|row| !row.is_receipt_or_acknowledgement());
+        rows
+    }
+
     /// Returns the time of `hub`'s first receipt or acknowledgement for `alert`.
     pub(crate) fn find_receipt_time(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
         let receipts = self

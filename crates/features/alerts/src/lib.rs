@@ -21,6 +21,7 @@ mod false_positive;
 mod forms;
 mod index;
 mod journal;
+mod message_subject;
 mod messages;
 mod owners;
 mod read;
@@ -30,6 +31,7 @@ mod send;
 mod service;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod views;
 
 pub use author::AlertAuthor;

@@ -1,10 +1,9 @@
-//! Requests for information, answers and false-positive reports. Each stays within the marking and the audience of its object.
+//! Sends requests for information, answers and false-positive reports. Each stays within the marking and the
+//! audience of its object.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::order::PublishParameters;
@@ -18,20 +17,11 @@ use crate::compose::{AlertFormParser, new_id};
 use crate::error::AlertError;
 use crate::false_positive::FalsePositiveTarget;
 use crate::forms::MessageForm;
-use crate::index::MessageRow;
-use crate::read::{find_current_grant, is_staff};
+use crate::message_subject::MessageSubject;
 use crate::release::{AlertRelease, address_only_to, urgent_parameters};
 use crate::send::validate_addressing;
-use crate::service::{AlertService, is_from_transfer, parse_optional_uuid};
-use crate::views::{AlertFilter, AlertSendResult, LIMIT_MAX, MessageEntry};
-
-/// Maximum number of messages shown for one thread. The newest are kept.
-const THREAD_MAX: usize = 1_000;
-
-const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is in another consortium: messages do not cross a bridge \
-                                  or go back over an air gap; tell the author by another channel";
-const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because messages do not cross a bridge; \
-                                publish a corrected version or withdraw the object, which does cross";
+use crate::service::{AlertService, parse_optional_uuid};
+use crate::views::AlertSendResult;
 
 /// The validated fields of a [`MessageForm`].
 struct ParsedMessage {
@@ -43,34 +33,6 @@ struct ParsedMessage {
     label: Option<Tlp>,
 }
 
-/// What a message inherits from the object that it is about.
-struct MessageSubject {
-    version: u64,
-    marking: Marking,
-    tlp: Tlp,
-    audience: BTreeSet<HubId>,
-    /// Warnings about recipients that the author may expect but the message cannot reach.
-    unreached: Vec<String>,
-}
-
-impl MessageSubject {
-    /// Gives `message` the label, the exercise flag and the version that it inherits.
-    fn apply_to(&self, message: &mut Message) {
-        message.tlp = message.tlp.max(self.tlp);
-        message.exercise = self.marking.exercise;
-        message.about_version = Some(self.version);
-    }
-
-    /// Warns of those who miss the message, and of a label `tlp` that its author may not expect.
-    fn into_warnings(self, requested_label: Option<Tlp>, tlp: Tlp) -> Vec<String> {
-        let mut warnings = self.unreached;
-        if requested_label.is_none() && self.tlp > self.marking.tlp {
-            warnings.push(format!("the message inherits {tlp} from a part of the object; name a unit to avoid that"));
-        }
-        warnings
-    }
-}
-
 /// An answer for the other holders of an object.
 struct AnswerCopy {
     message: Message,
@@ -79,52 +41,6 @@ struct AnswerCopy {
 }
 
 impl AlertService {
-    /// Lists requests, answers and false-positive reports, newest first. Empty outside the hub's own organisation.
-    pub fn list_messages(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<MessageEntry>, ServiceError> {
-        let index = self.refresh_index()?;
-        let is_open = |row: &MessageRow| {
-            let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && row.own;
-            row.kind == MessageKind::Request
-                && !self.is_published_here(&row.handle)
-                && !index.messages_about(&row.handle.object.uuid).any(is_own_answer)
-        };
-        let fits = |row: &&Arc<MessageRow>| {
-            !row.is_receipt_or_acknowledgement()
-                && filter.since <= Some(row.handle.stored.0)
-                && (!filter.open || is_open(row))
-        };
-        let rows = index.messages.values().filter(fits).cloned().collect();
-        drop(index);
-        self.read_newest_messages(reader, rows, filter.limit.min(LIMIT_MAX), Tlp::AmberStrict)
-    }
-
-    /// Returns the messages about an object and their answers, oldest first. If `about` is itself a message, it is included.
-    /// Reading TLP:RED is logged.
-    pub fn read_thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
-        let index = self.refresh_index()?;
-        let direct = index.messages_about(about).filter(|row| !row.is_receipt_or_acknowledgement());
-        let replies = direct.flat_map(|row| std::iter::once(row).chain(index.messages_about(&row.handle.object.uuid)));
-        let rows = replies
-            .chain(index.messages.get(about))
-            .filter(|row| !row.is_receipt_or_acknowledgement())
-            .cloned()
-            .collect();
-        drop(index);
-
-        let mut entries = self.read_newest_messages(reader, rows, THREAD_MAX, Tlp::Red)?;
-        entries.reverse();
-
-        // This hub has two copies of an answer that it sent to all holders.
-        let mut answers = BTreeSet::new();
-        entries.retain(|entry| match &entry.message {
-            Some(answer) if entry.own && entry.kind == MessageKind::Answer => {
-                answers.insert((answer.at, answer.text.clone()))
-            }
-            _ => true,
-        });
-        Ok(entries)
-    }
-
     /// Sends a request, an answer or a false-positive report.
     ///
     /// A message about another hub's object is sent to that hub, since only the owner knows who else has the object. A message
@@ -137,53 +53,6 @@ impl AlertService {
         author.check_may_send()?;
         let author = author.clone();
         self.run_blocking_with_service(move |alerts| alerts.send_message_form(&author, &form)).await
-    }
-
-    /// Returns the newest `limit` of `rows`. Content is included only for TLP labels up to `content_ceiling`.
-    fn read_newest_messages(
-        &self,
-        reader: &Reader<'_>,
-        mut rows: Vec<Arc<MessageRow>>,
-        limit: usize,
-        content_ceiling: Tlp,
-    ) -> Result<Vec<MessageEntry>, ServiceError> {
-        // Constituents must not see messages between hubs.
-        if !is_staff(reader) {
-            return Ok(Vec::new());
-        }
-
-        rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.handle.object.uuid)));
-        rows.dedup_by_key(|row| row.handle.object.uuid);
-
-        let mut entries = Vec::new();
-        for row in &rows {
-            if entries.len() >= limit {
-                break;
-            }
-            entries.extend(self.read_message_entry(reader, row, content_ceiling)?);
-        }
-        Ok(entries)
-    }
-
-    /// Builds the list entry of a message; `None` if it is hidden or superseded.
-    fn read_message_entry(
-        &self,
-        reader: &Reader<'_>,
-        row: &MessageRow,
-        content_ceiling: Tlp,
-    ) -> Result<Option<MessageEntry>, ServiceError> {
-        let Some(grant) = find_current_grant(reader, &row.handle)? else { return Ok(None) };
-        let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
-        Ok(Some(MessageEntry {
-            id: row.handle.object.uuid.hyphenated(),
-            kind: row.kind,
-            from: self.sender_name(&row.handle, &grant),
-            own: row.own,
-            tlp: row.tlp,
-            stored: row.handle.stored.0,
-            about: row.about.map(|about| about.hyphenated()),
-            message: opened.and_then(|opened| Message::from_view(opened.view())),
-        }))
     }
 
     /// Validates and sends a message. Once it is sent, a failure of a later step is only a warning in the result.
@@ -200,17 +69,13 @@ impl AlertService {
         };
         if let Some(subject) = &subject {
             self.check_within_subject(subject, label, &addressing)?;
-
-            // Use the recipients that the author chose, or else all that the object allows.
-            addressing = address_only_to(if addressing.only { addressing.to } else { subject.audience.clone() });
+            addressing = subject.select_recipients(addressing);
             subject.apply_to(&mut message);
         }
 
-        // Ask policy who may get it, with the object's restrictions as the minimum (`floor`), and send it at normal
-        // priority.
-        let parameters = PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) };
+        // Ask policy who may get it, with the object's restrictions as the minimum (`floor`), and send it.
         let floor = subject.as_ref().map(|subject| &subject.marking);
-        let release = self.plan_message(&message, floor, parameters)?;
+        let release = self.plan_message(&message, floor, build_message_parameters(addressing))?;
         let mut result = self.release_message(author, form, &message, release)?;
 
         // Tell the author if the inherited limits changed the label or leave somebody out.
@@ -304,27 +169,6 @@ impl AlertService {
         Ok(ParsedMessage { message, addressing, about, unit, label })
     }
 
-    /// Refuses a label that is weaker than the subject's, and recipients outside its audience.
-    fn check_within_subject(
-        &self,
-        subject: &MessageSubject,
-        label: Option<Tlp>,
-        addressing: &Addressing,
-    ) -> Result<(), AlertError> {
-        let tlp = subject.tlp;
-        if label.is_some_and(|label| label < tlp) {
-            return Err(FieldErrors::of("label", format!("is weaker than the object's {tlp}")).into());
-        }
-
-        if !addressing.to.is_subset(&subject.audience) {
-            let hubs: Vec<String> =
-                self.sorted_hub_names(&subject.audience).into_iter().map(|hub| hub.country).collect();
-            let reason = format!("a message about this object may go to {} only", hubs.join(", "));
-            return Err(FieldErrors::of("to", reason).into());
-        }
-        Ok(())
-    }
-
     fn plan_message(
         &self,
         message: &Message,
@@ -377,8 +221,7 @@ impl AlertService {
             ..answer.clone()
         };
         let marking = subject.marking.merge(&release.planned.parsed.object.marking);
-        let parameters =
-            PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, address_only_to(others)) };
+        let parameters = build_message_parameters(address_only_to(others));
 
         // Fail now if policy would refuse the copy. The result is dropped, because policy is asked again on
         // sending.
@@ -430,113 +273,6 @@ impl AlertService {
         let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.parameters };
         Ok(self.release_and_record_owner(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
     }
-
-    /// Works out the marking and the audience that a message inherits from the object `id`, or from one `unit` of
-    /// it.
-    ///
-    /// A unit is a part of an object, such as one attribute. The marking has its TLP label and handling rules, and
-    /// its holders are the hubs that are known to have it.
-    fn load_message_subject(
-        &self,
-        author: &AlertAuthor,
-        kind: MessageKind,
-        id: &ObjectUuid,
-        unit: Option<&ObjectUuid>,
-    ) -> Result<MessageSubject, AlertError> {
-        // Open the object with the author's rights. One that is hidden from them is reported as unknown.
-        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(unknown_object_error)?;
-        let handle = opened.handle();
-        check_answer_has_request(kind, &opened)?;
-        let marking = find_inherited_marking(&opened, unit)?;
-
-        // Only the holders that are still members can get the message.
-        let mut holders = self.find_addressable_holders(&opened, id, unit)?;
-        let snapshot = self.hub.membership();
-        holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
-
-        // Messages do not cross into another consortium, so warn of those who will miss this one.
-        let mut unreached = Vec::new();
-        if is_from_transfer(&opened) {
-            // The object was imported from another consortium, where its author is.
-            unreached.push(AUTHOR_NOT_REACHED.to_owned());
-        } else if kind == MessageKind::FalsePositive && self.is_published_here(handle) {
-            // We are correcting our own object. A partner consortium may have it if the hub that links to the
-            // partner does, and the label is within the agreed limit (`ceiling`).
-            for partner in snapshot.partners() {
-                let has_object = partner.hub == self.hub.id() || holders.contains_key(&partner.hub);
-                if has_object && marking.tlp <= partner.ceiling {
-                    unreached.push(format!("the partner `{}` {PARTNER_NOT_TOLD}", partner.name));
-                }
-            }
-        }
-
-        // The text may quote the object, which can raise the label and narrow the audience.
-        let (audience, quotable_tlp) = select_audience(&opened, unit, holders);
-        if audience.is_empty() {
-            return Err(FieldErrors::of("about", "no other hub has this object").into());
-        }
-        let tlp = marking.tlp.max(quotable_tlp);
-        Ok(MessageSubject { version: handle.object.version.0, marking, tlp, audience, unreached })
-    }
-
-    /// Maps each holder to the strictest label that it has. Of another hub's object, only the owner counts.
-    fn find_addressable_holders(
-        &self,
-        object: &AuthorisedView,
-        id: &ObjectUuid,
-        unit: Option<&ObjectUuid>,
-    ) -> Result<BTreeMap<HubId, Tlp>, AlertError> {
-        if self.is_published_here(object.handle()) {
-            return Ok(self.publisher.find_unit_recipients(id, unit)?);
-        }
-        let tlp = object.view().units().markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max);
-        Ok([(object.handle().origin, tlp)].into())
-    }
-}
-
-fn unknown_object_error() -> FieldErrors {
-    FieldErrors::of("about", "there is no such object")
-}
-
-/// Refuses an answer to anything but a request for information.
-fn check_answer_has_request(kind: MessageKind, about: &AuthorisedView) -> Result<(), FieldErrors> {
-    let is_request = Message::from_view(about.view()).is_some_and(|message| message.kind == MessageKind::Request);
-    if kind == MessageKind::Answer && !is_request {
-        return Err(FieldErrors::of("about", "must be a request for information"));
-    }
-    Ok(())
-}
-
-/// Returns the marking of `object`, merged with that of `unit` if one is named.
-fn find_inherited_marking(object: &AuthorisedView, unit: Option<&ObjectUuid>) -> Result<Marking, FieldErrors> {
-    let units = object.view().units();
-    let mut marking = units.first().ok_or_else(unknown_object_error)?.marking.clone();
-    if unit.is_some() {
-        let found = units.iter().find(|known| known.uuid.as_ref() == unit);
-        marking = marking.merge(&found.ok_or_else(|| FieldErrors::of("unit", "is not in this object"))?.marking);
-    }
-    Ok(marking)
-}
-
-/// Selects the holders that may get a message, and the label that it needs for the other parts which it may quote.
-fn select_audience(
-    object: &AuthorisedView,
-    unit: Option<&ObjectUuid>,
-    mut holders: BTreeMap<HubId, Tlp>,
-) -> (BTreeSet<HubId>, Tlp) {
-    if unit.is_some() {
-        return (holders.into_keys().collect(), Tlp::Clear);
-    }
-
-    // Cap each label at the strictest one that the author can see, or the message's label would reveal that hidden parts exist.
-    for tlp in holders.values_mut() {
-        *tlp = object.grant().strictest_tlp().min(*tlp);
-    }
-
-    // A message about the whole object may quote any part, so it goes only to the hubs that received the strictest part.
-    let strictest = holders.values().copied().max().unwrap_or(Tlp::Clear);
-    holders.retain(|_, tlp| *tlp >= strictest);
-    (holders.into_keys().collect(), strictest)
 }
 
 /// Parses the kinds of message that a form may ask for, which excludes receipts and acknowledgements.
@@ -549,4 +285,9 @@ fn merge_send_results(result: &mut AlertSendResult, other: AlertSendResult) {
     result.recipients.sort();
     result.queued.extend(other.queued);
     result.warnings.extend(other.warnings);
+}
+
+/// Builds the parameters to publish a message at normal priority.
+fn build_message_parameters(addressing: Addressing) -> PublishParameters {
+    PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) }
 }

@@ -125,21 +125,7 @@ impl AlertService {
         let reader = self.reader(&AlertAuthor::service()).unredacted_if_author(true);
         let rules = self.publisher.release_rule_fingerprints();
 
-        // Scan everything on first use or after a policy change, which may reveal hidden alerts.
-        let cursor = match index.position.clone() {
-            Some((cursor, indexed_rules)) => {
-                if indexed_rules != rules {
-                    self.scan_catalog(&reader, &mut index)?;
-                }
-                cursor
-            }
-            None => {
-                // Take the cursor first, so that the feed covers whatever is stored during the scan.
-                let cursor = self.access.encode_cursor(self.access.feed_head()?)?;
-                self.scan_catalog(&reader, &mut index)?;
-                cursor
-            }
-        };
+        let cursor = self.rebuild_index_if_outdated(&reader, &mut index, &rules)?;
 
         // Apply the change feed, saving the position after each page so that a failure resumes there.
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
@@ -150,6 +136,27 @@ impl AlertService {
             index.position = Some((self.access.encode_cursor(page.next)?, rules.clone()));
         }
         Ok(index)
+    }
+
+    /// Indexes the whole catalog on first use, or after a change of the policy `rules`, which may reveal hidden alerts.
+    /// Returns the cursor from which to follow the change feed.
+    fn rebuild_index_if_outdated(
+        &self,
+        reader: &Reader<'_>,
+        index: &mut AlertIndex,
+        rules: &[Vec<u8>],
+    ) -> Result<String, ServiceError> {
+        let Some((cursor, indexed_rules)) = index.position.clone() else {
+            // Take the cursor first, so that the feed covers whatever is stored during the scan.
+            let cursor = self.access.encode_cursor(self.access.feed_head()?)?;
+            self.scan_catalog(reader, index)?;
+            return Ok(cursor);
+        };
+
+        if indexed_rules != rules {
+            self.scan_catalog(reader, index)?;
+        }
+        Ok(cursor)
     }
 
     fn scan_catalog(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {

@@ -1,4 +1,4 @@
-//! Drafts the document of a case or a note, and finds the hubs that may get it.
+//! Drafts the document of a note or of an addition to a case, and finds the hubs that may get it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use cresset_hub::inputs::DerivationInput;
 use cresset_hub::publish::may_quote;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::text::format_utc_time;
-use cresset_interop::alert::{FieldErrors, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
+use cresset_interop::alert::{FieldErrors, TEXT_CHARS_MAX};
 use cresset_interop::misp::server::is_annotation_event;
 use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
@@ -16,21 +16,14 @@ use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 use serde_json::{Map, Value, json};
 
-use super::forms::{CaseForm, NoteForm};
-use super::identity::{
-    ADDITION_TITLE, DESCRIPTION_REPORT, NOTE_TITLE, derive_element_id, is_case, new_case_id, new_note_id,
-};
-use super::labels::{build_label_fields, format_hubs_tag};
+use super::forms::NoteForm;
+use super::identity::{ADDITION_TITLE, NOTE_TITLE, derive_element_id, is_case, new_note_id};
+use super::labels::build_label_fields;
 use super::notes::read_timeline_entries;
 use super::views::TimelineEntry;
 use crate::compose::AlertFormParser;
 use crate::error::AlertError;
 use crate::service::AlertService;
-
-/// Lets people find cases in searches and in MISP. Programs go by the UUID.
-const CASE_TAG: &str = "joint-case";
-/// MISP's `analysis` of an ongoing event.
-const ONGOING: &str = "1";
 
 /// A document that is ready for a dry run, and the options to publish it with.
 #[derive(Clone, Debug)]
@@ -69,54 +62,6 @@ struct ParsedNote<'f> {
 }
 
 impl AlertService {
-    /// Drafts a new case, which goes to the named hubs only.
-    pub fn draft_case(&self, form: &CaseForm) -> Result<PublishDraft, AlertError> {
-        let mut parser = AlertFormParser::new(self.now());
-        check_case_title(&mut parser, form.title.trim());
-        validate_text_field(&mut parser.faults, "description", form.description.trim(), TEXT_CHARS_MAX);
-        let label = parser.parse_label(&form.label);
-        let tlp = parser.require_field("label", label).unwrap_or(Tlp::Red);
-
-        let hubs = self.resolve_recipients(&form.to, &[], &mut parser.faults).to;
-        if hubs.is_empty() {
-            parser.faults.add("to", "name at least one other hub");
-        }
-        parser.faults.into_result()?;
-
-        let event = self.build_case_event(form, tlp, &hubs);
-        Ok(self.build_addressed_draft(&event, &hubs))
-    }
-
-    /// Builds the MISP event of a new case between this hub and `hubs`.
-    fn build_case_event(&self, form: &CaseForm, tlp: Tlp, hubs: &BTreeSet<HubId>) -> Value {
-        let tags = self.list_case_tags(form, tlp, hubs);
-        let description = form.description.trim();
-        let mut reports = Vec::new();
-        if !description.is_empty() {
-            reports.push(json!({ "name": DESCRIPTION_REPORT, "content": description }));
-        }
-
-        json!({
-            "uuid": new_case_id().hyphenated(),
-            "info": form.title.trim(),
-            "date": format_utc_time(self.now()).get(.."2027-01-15".len()),
-            "analysis": ONGOING,
-            "published": true,
-            "Tag": Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))),
-            "EventReport": reports,
-        })
-    }
-
-    /// Lists the tags of a new case. The hubs tag keeps the case among its participants in later releases too.
-    fn list_case_tags(&self, form: &CaseForm, tlp: Tlp, hubs: &BTreeSet<HubId>) -> Vec<String> {
-        let participants = hubs.iter().copied().chain([self.hub.id()]).collect();
-        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), format_hubs_tag(&participants)];
-        if form.exercise {
-            tags.push("exercise:cresset".to_owned());
-        }
-        tags
-    }
-
     /// Turns an analyst's note on a shared object, or an addition to a joint case, into a document ready to
     /// publish. A note can reveal what it talks about. So it inherits at least the top-level marking (TLP label and
     /// handling rules) of each object that it names, can go only to the hubs known to hold them all, and is
@@ -302,7 +247,7 @@ impl AlertService {
         common.iter().chain(fields).copied().collect()
     }
 
-    fn build_addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
+    pub(super) fn build_addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
         let domains = Vec::from_iter(self.sorted_hub_names(hubs).into_iter().map(|hub| hub.domain));
         let query = PublishQuery { to: Some(domains.join(",")), only: true, ..PublishQuery::default() };
         PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
@@ -370,15 +315,6 @@ impl AlertService {
     }
 }
 
-/// Checks that a case's title is one short, non-empty line.
-fn check_case_title(parser: &mut AlertFormParser, title: &str) {
-    parser.require_field("title", Some(title).filter(|title| !title.is_empty()));
-    validate_text_field(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
-    if title.contains(['\n', '\r']) {
-        parser.faults.add("title", "must be one line");
-    }
-}
-
 /// Checks that a note has a valid text, or adds another object to a case.
 fn check_note_content(faults: &mut FieldErrors, note: &ParsedNote<'_>) {
     validate_text_field(faults, "text", note.text, TEXT_CHARS_MAX);
@@ -438,7 +374,7 @@ fn raise_tlp(marking: &Marking, tlp: Tlp) -> Marking {
     Marking::stated(floor).map_or_else(|_| Marking::new(Tlp::Red), |floor| marking.merge(&floor))
 }
 
-fn validate_text_field(faults: &mut FieldErrors, field: &str, text: &str, chars_max: usize) {
+pub(super) fn validate_text_field(faults: &mut FieldErrors, field: &str, text: &str, chars_max: usize) {
     let chars = text.chars().count();
     if chars > chars_max {
         faults.add(field, format!("has {chars} characters; at most {chars_max} are allowed"));

@@ -8,6 +8,7 @@ mod draft;
 mod forms;
 mod identity;
 mod labels;
+mod new_case;
 mod notes;
 mod read;
 mod views;

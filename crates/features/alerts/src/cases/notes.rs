@@ -157,16 +157,12 @@ pub(super) fn read_timeline_entries(
     let mut notes = iter_elements_about(&event, "Note", about).filter(|note| !get_text(note, "note").is_empty());
     let mut entries = Vec::new();
 
-    // In a case, each relationship adds an object. If the reader may not see the object, its comment is hidden too.
+    // In a case, each relationship adds an object.
     if is_case(about) {
         for link in iter_elements_about(&event, "Relationship", about).take(ENTRIES_MAX) {
-            // Only in an event made for one addition does the note belong to the relationship. Take it before the
-            // checks below, so that it is dropped together with a hidden object.
+            // Only in an event made for one addition does the note belong to the relationship.
             let comment = if is_single_note(&event) { notes.next() } else { None };
-            let Some(object_id) = get_uuid(link, "related_object_uuid") else { continue };
-            let Some(object) = describe_linked_object(hub, reader, &object_id)? else { continue };
-            let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
-            entries.push(build_timeline_entry(hub, opened, &event, link, text, Some(object)));
+            entries.extend(read_addition_entry(hub, reader, opened, &event, link, comment)?);
         }
     }
 
@@ -175,6 +171,22 @@ pub(super) fn read_timeline_entries(
         entries.push(build_timeline_entry(hub, opened, &event, note, get_text(note, "note"), None));
     }
     Ok(entries)
+}
+
+/// Builds the entry for a `link` that adds an object to a case. Returns `None` if the reader may not see the object,
+/// so that its `comment` is hidden too.
+fn read_addition_entry(
+    hub: &HubInfo,
+    reader: &Reader<'_>,
+    opened: &AuthorisedView,
+    event: &Value,
+    link: &Value,
+    comment: Option<&Value>,
+) -> Result<Option<TimelineEntry>, ServiceError> {
+    let Some(object_id) = get_uuid(link, "related_object_uuid") else { return Ok(None) };
+    let Some(object) = describe_linked_object(hub, reader, &object_id)? else { return Ok(None) };
+    let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
+    Ok(Some(build_timeline_entry(hub, opened, event, link, text, Some(object))))
 }
 
 /// Iterates over the live elements under `key` that refer to the object `about`.

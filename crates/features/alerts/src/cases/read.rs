@@ -141,7 +141,7 @@ impl AlertService {
         Ok(messages.into_iter().filter_map(|message| message_to_timeline_entry(message, object)).collect())
     }
 
-    /// The notes on an object; see [`notes`].
+    /// The notes on an object; see [`list_object_notes`].
     pub fn list_notes(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
         list_object_notes(&self.hub, reader, about)
     }

@@ -1,0 +1,82 @@
+//! Drafts the document that opens a joint case.
+
+use std::collections::BTreeSet;
+
+use cresset_hub::text::format_utc_time;
+use cresset_interop::alert::{TEXT_CHARS_MAX, TITLE_CHARS_MAX};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::{Value, json};
+
+use super::draft::{PublishDraft, validate_text_field};
+use super::forms::CaseForm;
+use super::identity::{DESCRIPTION_REPORT, new_case_id};
+use super::labels::format_hubs_tag;
+use crate::compose::AlertFormParser;
+use crate::error::AlertError;
+use crate::service::AlertService;
+
+/// Lets people find cases in searches and in MISP. Programs go by the UUID.
+const CASE_TAG: &str = "joint-case";
+
+/// MISP's `analysis` of an ongoing event.
+const ONGOING: &str = "1";
+
+impl AlertService {
+    /// Drafts a new case, which goes to the named hubs only.
+    pub fn draft_case(&self, form: &CaseForm) -> Result<PublishDraft, AlertError> {
+        let mut parser = AlertFormParser::new(self.now());
+        check_case_title(&mut parser, form.title.trim());
+        validate_text_field(&mut parser.faults, "description", form.description.trim(), TEXT_CHARS_MAX);
+        let label = parser.parse_label(&form.label);
+        let tlp = parser.require_field("label", label).unwrap_or(Tlp::Red);
+
+        let hubs = self.resolve_recipients(&form.to, &[], &mut parser.faults).to;
+        if hubs.is_empty() {
+            parser.faults.add("to", "name at least one other hub");
+        }
+        parser.faults.into_result()?;
+
+        let event = self.build_case_event(form, tlp, &hubs);
+        Ok(self.build_addressed_draft(&event, &hubs))
+    }
+
+    /// Builds the MISP event of a new case between this hub and `hubs`.
+    fn build_case_event(&self, form: &CaseForm, tlp: Tlp, hubs: &BTreeSet<HubId>) -> Value {
+        let tags = self.list_case_tags(form, tlp, hubs);
+        let description = form.description.trim();
+        let mut reports = Vec::new();
+        if !description.is_empty() {
+            reports.push(json!({ "name": DESCRIPTION_REPORT, "content": description }));
+        }
+
+        json!({
+            "uuid": new_case_id().hyphenated(),
+            "info": form.title.trim(),
+            "date": format_utc_time(self.now()).get(.."2027-01-15".len()),
+            "analysis": ONGOING,
+            "published": true,
+            "Tag": Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))),
+            "EventReport": reports,
+        })
+    }
+
+    /// Lists the tags of a new case. The hubs tag keeps the case among its participants in later releases too.
+    fn list_case_tags(&self, form: &CaseForm, tlp: Tlp, hubs: &BTreeSet<HubId>) -> Vec<String> {
+        let participants = hubs.iter().copied().chain([self.hub.id()]).collect();
+        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), format_hubs_tag(&participants)];
+        if form.exercise {
+            tags.push("exercise:cresset".to_owned());
+        }
+        tags
+    }
+}
+
+/// Checks that a case's title is one short, non-empty line.
+fn check_case_title(parser: &mut AlertFormParser, title: &str) {
+    parser.require_field("title", Some(title).filter(|title| !title.is_empty()));
+    validate_text_field(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
+    if title.contains(['\n', '\r']) {
+        parser.faults.add("title", "must be one line");
+    }
+}
