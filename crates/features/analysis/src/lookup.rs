@@ -7,7 +7,7 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery, ValueMatches};
 use cresset_hub::benign::parse_value;
 use cresset_hub::text::format_utc_time;
-use cresset_interop::benign::BenignCategory;
+use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::{SearchValue, in_text};
 use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_provenance::StoreError;
@@ -95,17 +95,20 @@ pub fn look_up_values(
     let matches = find_reports(context, &reader, &terms)?;
 
     let guard = context.publisher.benign().current_guard();
-    let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
     for (((value, kind), terms), reports) in values.into_iter().zip(kinds).zip(terms).zip(matches) {
         let row = summarise_reports(&reader, value, kind, &terms, reports)?;
-
-        // Tell only the hub's own staff that a value is a constituent's asset. Otherwise constituents could discover each other.
-        let reason = parse_value(&row.value).ok().and_then(|value| guard.check(&value));
-        let reason = reason.filter(|reason| is_own || reason.category != BenignCategory::Own);
-        rows.push(LookupRow { benign: reason.map(|reason| reason.to_string()), ..row });
+        rows.push(LookupRow { benign: find_visible_benign_reason(&guard, &reader, &row.value), ..row });
     }
     Ok(LookupTable { values: rows, incomplete: context.access.has_unreadable_objects() })
+}
+
+/// Says why `value` is benign. Only the hub's own staff learn that it is a constituent's asset, or constituents could
+/// discover each other.
+fn find_visible_benign_reason(guard: &Guard, reader: &Reader<'_>, value: &str) -> Option<String> {
+    let reason = guard.check(&parse_value(value).ok()?)?;
+    let is_visible = reader.principal().client.kind.is_own() || reason.category != BenignCategory::Own;
+    is_visible.then(|| reason.to_string())
 }
 
 /// Summarises who reported a value, and when, as one row of the result. The caller fills in `benign`.

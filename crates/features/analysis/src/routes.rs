@@ -75,11 +75,11 @@ impl HubFeature for AnalysisGateway {
 
 fn routes() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new()
-        .routes(routes!(objects))
-        .routes(routes!(values))
-        .routes(routes!(subject_profile))
-        .routes(routes!(navigator_layer))
-        .routes(routes!(related_objects))
+        .routes(routes!(search_objects))
+        .routes(routes!(look_up_value_list))
+        .routes(routes!(show_subject_profile))
+        .routes(routes!(export_navigator_layer))
+        .routes(routes!(list_related_objects))
         .merge(crate::saved::routes::routes())
 }
 
@@ -89,12 +89,13 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 #[utoipa::path(
     post,
     path = "/search/objects",
+    operation_id = "objects",
     tag = "Search",
     request_body = SearchRequest,
     responses((status = 200, description = "A page of hits.", content((SearchPage = "application/json"), (String = "text/csv")))),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
+async fn search_objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let export = request.export;
     let page = run_query(context, caller, select_output_target(export), request, |context, reader, request| {
@@ -113,12 +114,13 @@ async fn objects(State(context): Context, caller: Caller, body: Body) -> Result<
 #[utoipa::path(
     post,
     path = "/search/values",
+    operation_id = "values",
     tag = "Search",
     request_body = LookupRequest,
     responses((status = 200, description = "A row for each value.", content((LookupTable = "application/json"), (String = "text/csv")))),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn values(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
+async fn look_up_value_list(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let export = request.export;
@@ -133,12 +135,13 @@ async fn values(State(context): Context, caller: Caller, body: Body) -> Result<R
 #[utoipa::path(
     post,
     path = "/search/profile",
+    operation_id = "subject_profile",
     tag = "Search",
     request_body = ProfileRequest,
     responses((status = 200, description = "The profile. It is also returned if no object matches.", body = SubjectProfile)),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn subject_profile(State(context): Context, caller: Caller, body: Body) -> Reply<SubjectProfile> {
+async fn show_subject_profile(State(context): Context, caller: Caller, body: Body) -> Reply<SubjectProfile> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(run_query(context, caller, OutputTarget::INTERACTIVE, request, build_profile).await?))
 }
@@ -147,12 +150,13 @@ async fn subject_profile(State(context): Context, caller: Caller, body: Body) ->
 #[utoipa::path(
     post,
     path = "/search/layer",
+    operation_id = "navigator_layer",
     tag = "Search",
     request_body = LayerRequest,
     responses((status = 200, description = "The layer, in format 4.5. Its description begins with its TLP label.", body = Object)),
     extensions(("x-only-reads" = json!(true)))
 )]
-async fn navigator_layer(State(context): Context, caller: Caller, body: Body) -> Reply<serde_json::Value> {
+async fn export_navigator_layer(State(context): Context, caller: Caller, body: Body) -> Reply<serde_json::Value> {
     let request: LayerRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(
         run_query(context, caller, select_output_target(Some(ResultExportFormat::Json)), request, build_layer).await?,
@@ -163,11 +167,16 @@ async fn navigator_layer(State(context): Context, caller: Caller, body: Body) ->
 #[utoipa::path(
     get,
     path = "/search/related/{uuid}",
+    operation_id = "related_objects",
     tag = "Search",
     params(("uuid" = String, Path, description = "UUID of the object")),
     responses((status = 200, description = "The 20 highest-scoring related objects.", body = RelatedObjects))
 )]
-async fn related_objects(State(context): Context, caller: Caller, Path(uuid): Path<String>) -> Reply<RelatedObjects> {
+async fn list_related_objects(
+    State(context): Context,
+    caller: Caller,
+    Path(uuid): Path<String>,
+) -> Reply<RelatedObjects> {
     let access = context.access.clone();
     let started = Instant::now();
     let read = move |reader: &Reader<'_>| Ok(find_related(&context, reader, &uuid)?);

@@ -126,7 +126,7 @@ impl ObjectRow {
     }
 
     /// The day on which it was reported, with a remark if that is only its arrival.
-    pub fn reported(&self) -> String {
+    pub fn format_reported_day(&self) -> String {
         format_utc_day(self.reported_at) + if self.undated { UNDATED } else { "" }
     }
 

@@ -155,7 +155,7 @@ fn build_object_table(profile: &SubjectProfile) -> Table {
                 label += &format!(" (as {names})");
             }
         }
-        table.add_row([&object.uuid, object.tlp.label(), &object.reported(), &label]);
+        table.add_row([&object.uuid, object.tlp.label(), &object.format_reported_day(), &label]);
     }
     table
 }
@@ -238,7 +238,7 @@ fn format_entity_details(entity: &EntityProfile) -> String {
     }
     let mut mentions = Table::new(4);
     for entry in &entity.mentioned_in {
-        mentions.add_row([&entry.uuid, entry.tlp.label(), &entry.reported(), &format_object_title(entry)]);
+        mentions.add_row([&entry.uuid, entry.tlp.label(), &entry.format_reported_day(), &format_object_title(entry)]);
     }
 
     let count = pluralise_count(entity.catalogue_techniques.len(), "technique");

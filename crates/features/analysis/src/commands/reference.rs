@@ -67,17 +67,19 @@ pub fn run(client: &ControlClient, command: &ReferenceCommand, output: Output) -
         }
         ReferenceCommand::List => client.get(ROUTE)?,
         ReferenceCommand::Remove { name } => client.post(&format!("{ROUTE}/{}/remove", percent_encode(name)), &())?,
-        ReferenceCommand::Alias(command) => {
-            let (action, AliasArguments { topic, alias }) = match command {
-                AliasCommand::Add(arguments) => (AliasAction::Add, arguments),
-                AliasCommand::Reject(arguments) => (AliasAction::Reject, arguments),
-                AliasCommand::Reset(arguments) => (AliasAction::Reset, arguments),
-            };
-            let request = AliasRequest { topic: topic.clone(), alias: alias.clone(), action };
-            client.post(&format!("{ROUTE}/aliases"), &request)?
-        }
+        ReferenceCommand::Alias(command) => client.post(&format!("{ROUTE}/aliases"), &build_alias_request(command))?,
     };
     output.print_success(&status, format_status)
+}
+
+/// Converts `cresset reference alias` to its request.
+fn build_alias_request(command: &AliasCommand) -> AliasRequest {
+    let (action, AliasArguments { topic, alias }) = match command {
+        AliasCommand::Add(arguments) => (AliasAction::Add, arguments),
+        AliasCommand::Reject(arguments) => (AliasAction::Reject, arguments),
+        AliasCommand::Reset(arguments) => (AliasAction::Reset, arguments),
+    };
+    AliasRequest { topic: topic.clone(), alias: alias.clone(), action }
 }
 
 fn format_import_result(

@@ -57,7 +57,7 @@ fn format_related_object(hit: &RelatedObject) -> String {
     if let Some(days) = object.format_observed_days() {
         facts.add_row(["observed", &days]);
     }
-    facts.add_row(["reported", &object.reported()]);
+    facts.add_row(["reported", &object.format_reported_day()]);
     facts.add_row(["here since", &format_utc_time(object.stored_at)]);
 
     add_overlap_rows(&mut facts, hit);

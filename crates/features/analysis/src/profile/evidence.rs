@@ -9,7 +9,7 @@ use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{Observable, SearchValue};
 use cresset_interop::sightings::SightingKind;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
@@ -112,10 +112,7 @@ impl ProfileEvidence {
             SightingReporter::Account { .. } => Some(context.hub.id()),
             SightingReporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
         };
-        let country = hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
-        let this_hub = hub == Some(context.hub.id());
-        let new = || SightingTally { country: country.clone(), this_hub, ..SightingTally::default() };
-        let tally = self.sightings.entry((!this_hub, country.clone())).or_insert_with(new);
+        let tally = self.get_or_insert_tally(context, hub);
 
         match reported.sighting.kind {
             SightingKind::Seen => tally.seen += 1,
@@ -123,6 +120,14 @@ impl ProfileEvidence {
             SightingKind::Expired => tally.expired += 1,
         }
         tally.last = tally.last.max(reported.sighting.seen.min(reported.stored).0);
+    }
+
+    /// Returns the tally for the sightings of `hub`, which is `None` for an unnamed reporter.
+    fn get_or_insert_tally(&mut self, context: &GatewayContext, hub: Option<HubId>) -> &mut SightingTally {
+        let country = hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
+        let this_hub = hub == Some(context.hub.id());
+        let key = (!this_hub, country.clone());
+        self.sightings.entry(key).or_insert_with(|| SightingTally { country, this_hub, ..SightingTally::default() })
     }
 
     pub(super) fn sightings(&self) -> Vec<SightingTally> {
@@ -144,17 +149,10 @@ impl ProfileEvidence {
         // the hub's general assessor, and use its answer only if it finds the value disputed.
         let is_reported =
             !context.sightings.load_false_positives()?.find_excluding_sightings(reader, indicator).is_empty();
-        if is_partial || is_reported {
-            let detector = IndicatorAssessor::new(reader, &context.sightings)?;
-            let decision = detector.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop();
-
-            // With a minimum score of 0, a low score is never the reason for exclusion.
-            let is_disputed = |result: &ValueAssessment| {
-                matches!(result.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)))
-            };
-            if let Some(disputed) = decision.map(|decision| decision.assessment).filter(is_disputed) {
-                return Ok(Some(disputed));
-            }
+        if (is_partial || is_reported)
+            && let Some(disputed) = find_false_positive_assessment(context, reader, handle, indicator)?
+        {
+            return Ok(Some(disputed));
         }
 
         // Otherwise score the collected reports. Objects that come from the same source count as one reporter.
@@ -162,6 +160,24 @@ impl ProfileEvidence {
         let reports = self.reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
         Ok(Some(assess_reports(reports, context.hub.now().0)))
     }
+}
+
+/// Assesses `indicator` against all reports at this hub. Returns the result only if it is a reported false positive.
+fn find_false_positive_assessment(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+    indicator: &Indicator,
+) -> Result<Option<ValueAssessment>, StoreError> {
+    let assessor = IndicatorAssessor::new(reader, &context.sightings)?;
+    let Some(decision) = assessor.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop() else {
+        return Ok(None);
+    };
+
+    // With a minimum score of 0, a low score is never the reason for exclusion.
+    let is_disputed =
+        matches!(decision.assessment.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)));
+    Ok(is_disputed.then_some(decision.assessment))
 }
 
 /// Finds the first of `indicators` that can take a sighting of the subject. Returns the object's UUID and its own.

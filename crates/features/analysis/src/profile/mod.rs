@@ -13,15 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
+use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssessment};
 use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::SECONDS_PER_DAY;
-use cresset_protocol::object::schema::Schema;
-use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 
 pub use self::entity::{EntityProfile, TechniqueUse};
@@ -54,6 +52,8 @@ struct ProfileScan<'c> {
     covered: Vec<VisibleObject>,
     /// A row for each of the `covered` objects.
     rows: Vec<ObjectRow>,
+    /// The number of units in the `covered` objects.
+    units_read: usize,
     /// Whether older objects also match.
     more: bool,
 }
@@ -66,8 +66,35 @@ impl<'c> ProfileScan<'c> {
             spellings: BTreeMap::new(),
             covered: Vec::new(),
             rows: Vec::new(),
+            units_read: 0,
             more: false,
         }
+    }
+
+    /// Whether the limit on objects or on units is reached.
+    fn is_full(&self) -> bool {
+        self.rows.len() >= OBJECTS_MAX || self.units_read >= UNITS_MAX
+    }
+
+    /// Records a report's indicators and sightings, what else it names, and its row in the list.
+    fn add_report(
+        &mut self,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        subject: &ProfileSubject,
+        matcher: &TermMatcher<'_>,
+        listed: VisibleObject,
+        object: &AuthorisedView,
+    ) -> Result<(), StoreError> {
+        let schema = context.access.formats().schema(&object.view().share().media_type);
+        self.evidence.add_object(context, reader, subject, schema, object)?;
+        let names = self.seen_with.add_object(subject, matcher, schema, object.view());
+        self.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
+
+        self.covered.push(listed);
+        self.rows.push(ObjectRow::from_view(context, object).with_origin(reader, object.handle(), object.grant())?);
+        self.units_read += object.view().units().len();
+        Ok(())
     }
 
     /// Reports how much the scan has covered.
@@ -110,7 +137,7 @@ pub fn build_profile(
     let assessment = scan.evidence.assess_subject(context, reader, scan.more)?;
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
-    // Say who reported it. If several hubs repeat the same sources, say that too, since repetition is no
+    // Say who reported it. If several hubs repeat the same sources, say that too, since repetition is not a
     // confirmation. Then decide the verdict.
     let coverage = scan.compute_coverage(context);
     let reporters = tally_reporters(&scan.rows);
@@ -180,33 +207,21 @@ fn scan_objects<'c>(
     let matcher = TermMatcher::new(&timeline.query.terms);
 
     let mut scan = ProfileScan::new(catalogue, subject);
-    let mut units_read = 0;
     reader.visit_timeline(&timeline, OBJECTS_MAX, |listed, object| {
-        // Skip reference works such as ATT&CK, which describe a subject without reporting it.
-        let Some(object) = object.filter(|object| !reader.is_catalogue(object)) else {
-            return Ok(ControlFlow::Continue(()));
-        };
+        let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
 
-        // Likewise skip an object that names the subject only in a description copied from such a work.
-        let schema = context.access.formats().schema(&object.view().share().media_type);
-        let units = object.view().units();
-        if is_only_in_copied_text(subject, &topic_matcher, schema, units) {
+        // Reference works such as ATT&CK, and texts copied from them, describe a subject without reporting it.
+        if reader.is_catalogue(&object) || is_only_in_copied_text(context, subject, &topic_matcher, &object) {
             return Ok(ControlFlow::Continue(()));
         }
 
         // A report beyond the limits shows that the profile is partial.
-        if scan.rows.len() >= OBJECTS_MAX || units_read >= UNITS_MAX {
+        if scan.is_full() {
             scan.more = true;
             return Ok(ControlFlow::Break(()));
         }
 
-        // Record the report's indicators and sightings, what else it names, and its row in the list.
-        scan.evidence.add_object(context, reader, subject, schema, &object)?;
-        let names = scan.seen_with.add_object(subject, &matcher, schema, object.view());
-        scan.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
-        scan.covered.push(listed);
-        scan.rows.push(ObjectRow::from_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
-        units_read += units.len();
+        scan.add_report(context, reader, subject, &matcher, listed, &object)?;
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(scan)
@@ -220,15 +235,16 @@ fn build_scan_query(subject: &ProfileSubject, terms: Vec<SearchTerm>) -> Timelin
     TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() }
 }
 
-/// Whether the subject is a name that `units` have only in a description that was copied from a catalogue.
+/// Whether the subject is a name that `object` has only in a description that was copied from a catalogue.
 fn is_only_in_copied_text(
+    context: &GatewayContext,
     subject: &ProfileSubject,
     topic_matcher: &TermMatcher<'_>,
-    schema: &dyn Schema,
-    units: &Units,
+    object: &AuthorisedView,
 ) -> bool {
     let ProfileSubject::Name(_, phrase) = subject else { return false };
-    !units.iter().any(|unit| {
+    let schema = context.access.formats().schema(&object.view().share().media_type);
+    !object.view().units().iter().any(|unit| {
         has_phrase_in_own_text(schema, &unit, phrase) || !topic_matcher.match_unit(schema, &unit).is_empty()
     })
 }

@@ -134,27 +134,30 @@ pub struct SightingTally {
 impl SubjectProfile {
     /// Cuts each list of topics or techniques to `length`, and returns how many entries it dropped.
     pub fn truncate_lists(&mut self, length: usize) -> usize {
-        fn cut<T>(list: &mut Vec<T>, length: usize) -> usize {
-            list.drain(length.min(list.len())..).count()
-        }
-
-        let mut omitted = 0;
+        let mut omitted = self.keep_most_frequent_topics(length);
         if let Some(entity) = &mut self.entity {
-            omitted += cut(&mut entity.catalogue_techniques, length) + cut(&mut entity.reported_techniques, length);
-            omitted += cut(&mut entity.uses, length) + cut(&mut entity.used_by, length);
+            omitted += truncate_and_count_dropped(&mut entity.catalogue_techniques, length);
+            omitted += truncate_and_count_dropped(&mut entity.reported_techniques, length);
+            omitted += truncate_and_count_dropped(&mut entity.uses, length);
+            omitted += truncate_and_count_dropped(&mut entity.used_by, length);
         }
-
-        // Cut the rarest, and keep the groups of kinds.
-        let mut counts = Vec::from_iter(
-            self.seen_with_topics.iter().enumerate().map(|(position, topic)| (Reverse(topic.objects), position)),
-        );
-        counts.sort_unstable();
-        omitted += cut(&mut counts, length);
-        let topics = std::mem::take(&mut self.seen_with_topics).into_iter().enumerate();
-        self.seen_with_topics =
-            topics.filter(|(position, _)| counts.iter().any(|kept| kept.1 == *position)).map(|topic| topic.1).collect();
         omitted
     }
+
+    /// Keeps the `length` most frequent co-occurring topics in their order, and returns how many it dropped.
+    fn keep_most_frequent_topics(&mut self, length: usize) -> usize {
+        let mut topics = Vec::from_iter(std::mem::take(&mut self.seen_with_topics).into_iter().enumerate());
+        topics.sort_by_key(|(_, topic)| Reverse(topic.objects));
+        let omitted = truncate_and_count_dropped(&mut topics, length);
+
+        topics.sort_by_key(|(position, _)| *position);
+        self.seen_with_topics = topics.into_iter().map(|(_, topic)| topic).collect();
+        omitted
+    }
+}
+
+fn truncate_and_count_dropped<T>(list: &mut Vec<T>, length: usize) -> usize {
+    list.drain(length.min(list.len())..).count()
 }
 
 impl ProfileVerdict {

@@ -157,20 +157,14 @@ impl CatalogueBuilder {
     /// Finds the entity that shares the most names with a cluster. Returns the number of those names and the entity's position,
     /// or `None` for a tie.
     fn find_closest_entity(&self, cluster: &ReferenceRecord, source: &ReferenceSource) -> Option<(usize, usize)> {
-        let ReferenceCatalogue { entities, by_name, by_alias, .. } = &self.catalogue;
+        let entities = &self.catalogue.entities;
         let preferred = name_identity_key(cluster.kind, &cluster.name)?;
         let mut names =
             BTreeSet::from_iter(cluster.aliases.iter().filter_map(|alias| name_identity_key(cluster.kind, alias)));
         names.insert(preferred.clone());
 
-        // Sharing an alias is not enough: the preferred name of one must be a name of the other.
-        let mut candidates = BTreeSet::from_iter(names.iter().filter_map(|name| by_name.get(name)).copied());
-        if let Some(positions) = by_alias.get(&preferred) {
-            candidates.extend(positions);
-        }
-
         let mut scored = Vec::new();
-        for position in candidates {
+        for position in self.find_candidate_entities(&preferred, &names) {
             let Some(entity) = entities.get(position) else { continue };
             if entity.sources.contains(&source.name) || self.is_alias_rejected(position, &preferred) {
                 continue;
@@ -179,6 +173,14 @@ impl CatalogueBuilder {
             scored.push((shared_names, position));
         }
         find_unique_best(scored)
+    }
+
+    /// Finds the positions of the entities that a cluster with these names may describe. Sharing an alias is not enough:
+    /// the preferred name of one must be a name of the other.
+    fn find_candidate_entities(&self, preferred: &str, names: &BTreeSet<String>) -> BTreeSet<usize> {
+        let by_name = names.iter().filter_map(|name| self.catalogue.by_name.get(name));
+        let by_alias = self.catalogue.by_alias.get(preferred).into_iter().flatten();
+        by_name.chain(by_alias).copied().collect()
     }
 
     fn entity_has_name(&self, position: usize, name: &str) -> bool {
@@ -314,15 +316,20 @@ impl CatalogueBuilder {
             return self.add_alias(position, &decision.alias, OPERATOR);
         }
 
-        let position = known?;
+        self.remove_alias(known?, kind, &alias)
+    }
+
+    /// Stops the identity key `alias` from meaning the entity at `position`, unless it is that entity's preferred name.
+    fn remove_alias(&mut self, position: usize, kind: TopicKind, alias: &str) -> Option<()> {
         let entity =
             self.catalogue.entities.get_mut(position).filter(|entity| topic_identity_key(&entity.topic) != alias)?;
-        entity.aliases.retain(|other| name_identity_key(kind, &other.name).as_ref() != Some(&alias));
-        self.catalogue.by_name.retain(|name, named| *name != alias || *named != position);
-        self.catalogue.by_alias.get_mut(&alias)?.remove(&position);
+        entity.aliases.retain(|other| name_identity_key(kind, &other.name).as_deref() != Some(alias));
+        self.catalogue.by_name.retain(|name, named| name != alias || *named != position);
+        self.catalogue.by_alias.get_mut(alias)?.remove(&position);
         Some(())
     }
 
+    /// Records for each alias the other entities that it can mean, and sorts each entity's aliases.
     fn mark_shared_aliases(&mut self) {
         for position in 0..self.catalogue.entities.len() {
             let catalogue = &self.catalogue;

@@ -93,6 +93,11 @@ impl Entity {
         self.uuids.contains(uuid)
     }
 
+    /// Whether one of its aliases has this identity key.
+    pub(super) fn has_alias(&self, key: &str) -> bool {
+        self.aliases.iter().any(|alias| name_identity_key(self.topic.kind, &alias.name).as_deref() == Some(key))
+    }
+
     /// Its preferred name, its ids, and the aliases that mean nothing else.
     pub(super) fn unambiguous_names(&self) -> impl Iterator<Item = &str> {
         let aliases = self.aliases.iter().filter(|alias| alias.also_means.is_empty()).map(|alias| &alias.name);

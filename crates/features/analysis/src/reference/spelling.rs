@@ -26,7 +26,8 @@ const ORDINARY_WORDS: &str = "\
     teamcity teardrop tiktok trident ttps uppercut vermin virustotal vmware voyeur vscode watchdog web3 webshell whatsapp win32 \
     windshield wiper wordpress wraith youtube zipline";
 
-/// Whether a name is made up: it has a digit or a capital among small letters, and is no common term such as `JavaScript` or `RaaS`.
+/// Whether a name is made up: it has a digit or a capital among small letters, and is not a common term such as
+/// `JavaScript` or `RaaS`.
 pub(super) fn is_invented_name(name: &str) -> bool {
     let has_inner_capital = name.contains(char::is_lowercase) && name.chars().skip(1).any(char::is_uppercase);
     let has_digit = name.contains(char::is_alphabetic) && name.contains(|character: char| character.is_ascii_digit());

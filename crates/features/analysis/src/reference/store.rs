@@ -135,7 +135,7 @@ impl ReferenceStore {
         let _writing = WRITING.lock();
         let catalogue = self.load_catalogue()?;
         check_unambiguous(&catalogue, &topic)?;
-        let known_aliases = catalogue.find_entity(&topic).map(|entity| entity.aliases.as_slice()).unwrap_or_default();
+        let is_alias = catalogue.find_entity(&topic).is_some_and(|entity| entity.has_alias(&key));
         let topic = catalogue.canonical_topic(&topic);
         let mut decisions = self.load_decisions()?;
         if key == topic_identity_key(&topic) {
@@ -149,20 +149,10 @@ impl ReferenceStore {
 
         // With no earlier decision to take back, check the action against the aliases that the catalogues list.
         if !was_decided {
-            let is_alias =
-                known_aliases.iter().any(|known| name_identity_key(topic.kind, &known.name).as_ref() == Some(&key));
             check_first_decision(request.action, &topic, &alias, is_alias)?;
         }
 
-        // Adding and rejecting then record the new decision.
-        if request.action != AliasAction::Reset {
-            check_room_for_decision(&decisions)?;
-            decisions.push(AliasDecision {
-                topic: format_topic(&topic),
-                alias,
-                added: request.action == AliasAction::Add,
-            });
-        }
+        append_decision_unless_reset(&mut decisions, request.action, &topic, alias)?;
 
         // Save the decisions, and rebuild the merged catalogue with them.
         self.write_row(ALIASES.to_owned(), Some(&decisions))?;
@@ -248,6 +238,20 @@ fn check_first_decision(
     }
 }
 
+/// Appends the decision to add or reject `alias`. Fails if the list is full.
+fn append_decision_unless_reset(
+    decisions: &mut Vec<AliasDecision>,
+    action: AliasAction,
+    topic: &Topic,
+    alias: String,
+) -> Result<(), ServiceError> {
+    if action != AliasAction::Reset {
+        check_room_for_decision(decisions)?;
+        decisions.push(AliasDecision { topic: format_topic(topic), alias, added: action == AliasAction::Add });
+    }
+    Ok(())
+}
+
 /// Fails if no further decision can be stored.
 fn check_room_for_decision(decisions: &[AliasDecision]) -> Result<(), ServiceError> {
     if decisions.len() >= DECISIONS_MAX {
@@ -287,7 +291,7 @@ fn is_superseded(
     is_same_entity || (earlier.added && action == AliasAction::Add)
 }
 
-/// Whether a complete catalogue is a plausible next version of the stored one.
+/// Refuses a complete catalogue that is older than the stored one, or lacks many of its entries.
 fn ensure_plausible_successor(old: &ReferenceSource, new: &ReferenceSource, removed: usize) -> Result<(), Problem> {
     if new.edition.zip(old.edition).is_some_and(|(new, old)| new < old) {
         let [new, old] = [new, old].map(|source| source.version.as_deref().unwrap_or("unknown"));

@@ -38,25 +38,11 @@ impl<'c> ReportSubjects<'c> {
         // contain a name that the catalogue knows (`tagged`).
         let subject_tags = object.tags.iter().filter_map(|tag| catalogue.parse_subject_tag(tag, &object.title));
         let coined = select_specific_canonical_topics(catalogue, subject_tags.collect());
-        let tagged = select_specific_canonical_topics(
-            catalogue,
-            object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag)).collect(),
-        );
+        let known_in_tags = object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag));
+        let tagged = select_specific_canonical_topics(catalogue, known_in_tags.collect());
 
-        // A title may repeat a name from the report, or have one that a catalogue knows.
-        let repeated = object.stated.iter().filter(|topic| title_contains(&title, topic)).chain(&coined).cloned();
-        let in_title = select_specific_canonical_topics(
-            catalogue,
-            repeated.chain(catalogue.find_topics_in_text(&object.title)).collect(),
-        );
-
-        // List each name once: those of the title first, then those of fields, then those of tags.
-        let mut names = Vec::<Topic>::new();
-        for name in in_title.iter().chain(&stated).chain(&tagged) {
-            if !names.contains(name) {
-                names.push(name.clone());
-            }
-        }
+        let in_title = find_title_topics(catalogue, object, &title, &coined);
+        let names = concat_distinct_topics([&in_title, &stated, &tagged]);
 
         // Also keep every tag as if it were the name of a malware family, for later comparison.
         let tags = object.tags.iter().filter_map(|tag| Topic::new(TopicKind::Malware, tag));
@@ -108,6 +94,31 @@ impl<'c> ReportSubjects<'c> {
             _ => true,
         }
     }
+}
+
+/// Finds the names in a report's `title`: those that it repeats from fields or `coined` tags, and those that a
+/// catalogue knows.
+fn find_title_topics(
+    catalogue: &ReferenceCatalogue,
+    object: &ObjectNames,
+    title: &NormalisedWords,
+    coined: &[Topic],
+) -> Vec<Topic> {
+    let mut topics = Vec::from_iter(object.stated.iter().filter(|topic| title_contains(title, topic)).cloned());
+    topics.extend_from_slice(coined);
+    topics.extend(catalogue.find_topics_in_text(&object.title));
+    select_specific_canonical_topics(catalogue, topics)
+}
+
+/// Joins the lists in their order, with each topic once.
+fn concat_distinct_topics(lists: [&[Topic]; 3]) -> Vec<Topic> {
+    let mut topics = Vec::new();
+    for topic in lists.into_iter().flatten() {
+        if !topics.contains(topic) {
+            topics.push(topic.clone());
+        }
+    }
+    topics
 }
 
 /// Puts topics into their preferred spellings, and drops generic names and public tools, which relate no reports.

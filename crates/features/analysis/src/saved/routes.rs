@@ -19,7 +19,7 @@ type Reply<T> = Result<Json<T>, HttpError>;
 
 pub(crate) fn routes() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new()
-        .routes(routes!(saved_searches, save_search))
+        .routes(routes!(list_saved_searches, save_search))
         .routes(routes!(delete_saved_search))
         .routes(routes!(mark_hits_read))
 }
@@ -28,10 +28,11 @@ pub(crate) fn routes() -> OpenApiRouter<GatewayContext> {
 #[utoipa::path(
     get,
     path = "/search/saved",
+    operation_id = "saved_searches",
     tag = "Search",
     responses((status = 200, description = "The saved searches.", body = SavedSearchList))
 )]
-async fn saved_searches(State(context): Context, caller: Caller) -> Reply<SavedSearchList> {
+async fn list_saved_searches(State(context): Context, caller: Caller) -> Reply<SavedSearchList> {
     let searches = run_as_caller(&context, caller, |saved, reader| Ok(saved.list(reader)?)).await?;
     Ok(Json(SavedSearchList { searches }))
 }

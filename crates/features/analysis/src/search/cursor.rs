@@ -76,23 +76,35 @@ impl ObjectSearchCursor {
         let (digit, rest) = text.split_at_checked(1)?;
         let modes = [MatchMode::Words, MatchMode::Prefixes, MatchMode::Catalogues];
         let mode = *modes.get(digit.parse::<usize>().ok()?)?;
+        Some(Self { mode, start: PageStart::parse(rest)? })
+    }
+}
 
-        let group = |flag: &str, after: &str| GroupStart { in_headlines: flag == "1", after: decode_position(after) };
-        let start = match Vec::from_iter(rest.split('.')).as_slice() {
-            [position] => PageStart::After(decode_position(position)?),
-            ["", flag, after] => PageStart::Ranked(group(flag, after), None),
-            ["", flag, after, in_headlines, score, reported, position] => {
-                let below = Rank {
-                    in_headlines: *in_headlines == "1",
-                    score: score.parse().ok()?,
-                    reported: reported.parse().ok()?,
-                    position: decode_position(position)?,
-                };
-                PageStart::Ranked(group(flag, after), Some(below))
+impl PageStart {
+    /// Parses a position, or the dotted fields of a ranked page.
+    fn parse(text: &str) -> Option<Self> {
+        match Vec::from_iter(text.split('.')).as_slice() {
+            [position] => Some(Self::After(decode_position(position)?)),
+            ["", in_headlines, after, rank @ ..] => {
+                let group = GroupStart { in_headlines: *in_headlines == "1", after: decode_position(after) };
+                let below = if rank.is_empty() { None } else { Some(Rank::parse(rank)?) };
+                Some(Self::Ranked(group, below))
             }
-            _ => return None,
-        };
-        Some(Self { mode, start })
+            _ => None,
+        }
+    }
+}
+
+impl Rank {
+    /// Parses the last four fields of a ranked page's cursor.
+    fn parse(fields: &[&str]) -> Option<Self> {
+        let [in_headlines, score, reported, position] = fields else { return None };
+        Some(Self {
+            in_headlines: *in_headlines == "1",
+            score: score.parse().ok()?,
+            reported: reported.parse().ok()?,
+            position: decode_position(position)?,
+        })
     }
 }
 

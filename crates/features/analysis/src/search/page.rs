@@ -63,9 +63,9 @@ impl SearchPage {
                 &format_utc_time(object.stored_at),
                 &object.tags.join(" | "),
                 snippet.as_ref().map_or("", |snippet| snippet.field.as_str()),
-                &snippet.as_ref().map(Snippet::line).unwrap_or_default(),
+                &snippet.as_ref().map(Snippet::format_line).unwrap_or_default(),
                 object.imported_from.as_deref().unwrap_or_default(),
-                &object.reported(),
+                &object.format_reported_day(),
             ]);
         }
         csv

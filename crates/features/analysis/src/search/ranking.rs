@@ -32,6 +32,33 @@ pub(super) struct OrderedHits {
 }
 
 impl OrderedHits {
+    /// Adds the hits of the `group` at `start` that rank after `below`, up to `limit`. Returns the group with which to
+    /// go on, or `None` if the page is complete.
+    fn fill_from_group(
+        &mut self,
+        start: GroupStart,
+        group: RankedGroup,
+        below: Option<Rank>,
+        limit: usize,
+    ) -> Option<GroupStart> {
+        // The total is known only if all hits fit into one group.
+        let is_only_group = start == GroupStart::FIRST && group.next.is_none();
+        self.total = is_only_group.then_some(group.hits.len());
+
+        self.add_group(start, group.hits, below, limit);
+        if self.next.is_some() {
+            return None;
+        }
+
+        // If the page ends exactly with this group, the next page begins at the top of the next group.
+        let next_group = group.next?;
+        if self.found.len() == limit {
+            self.next = Some(PageStart::Ranked(next_group, None));
+            return None;
+        }
+        Some(next_group)
+    }
+
     /// Adds the `hits` of the group at `start` that rank after `below`. Sets `next` if they exceed `limit`.
     fn add_group(&mut self, start: GroupStart, hits: Vec<(Rank, ListedHit)>, below: Option<Rank>, limit: usize) {
         let mut last_rank = below;
@@ -85,36 +112,16 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     /// relevance within each group.
     pub(super) fn read_page(
         &self,
-        mut start: GroupStart,
-        mut below: Option<Rank>,
+        start: GroupStart,
+        below: Option<Rank>,
         limit: usize,
     ) -> Result<OrderedHits, StoreError> {
         let mut page = OrderedHits::default();
-        loop {
-            let RankedGroup { hits, next: next_group } = self.read_group(start)?;
-
-            // The total is known only if all hits fit into one group.
-            let is_only_group = start == GroupStart::FIRST && next_group.is_none();
-            page.total = if is_only_group { Some(hits.len()) } else { None };
-
-            // Stop if the page fills up within this group.
-            page.add_group(start, hits, below, limit);
-            if page.next.is_some() {
-                return Ok(page);
-            }
-
-            // This group is used up. Read the next one only if the page has room left.
-            let Some(next_group) = next_group else { return Ok(page) };
-            if page.found.len() == limit {
-                // The page ends exactly with this group, so the next page begins at the top of the next one.
-                page.next = Some(PageStart::Ranked(next_group, None));
-                return Ok(page);
-            }
-
-            // Go on from the top of the next group. `below` applied to the first group only.
-            start = next_group;
-            below = None;
+        let mut next_group = page.fill_from_group(start, self.read_group(start)?, below, limit);
+        while let Some(start) = next_group {
+            next_group = page.fill_from_group(start, self.read_group(start)?, None, limit);
         }
+        Ok(page)
     }
 
     fn read_group(&self, start: GroupStart) -> Result<RankedGroup, StoreError> {

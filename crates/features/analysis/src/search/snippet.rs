@@ -56,7 +56,7 @@ impl Snippet {
     }
 
     /// Returns the whole snippet as one line.
-    pub fn line(&self) -> String {
+    pub fn format_line(&self) -> String {
         format!("{}{}{}", self.before, self.text, self.after)
     }
 

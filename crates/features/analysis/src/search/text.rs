@@ -89,17 +89,15 @@ fn split_outside_quotes(text: &str) -> Result<Vec<(usize, &str)>, SyntaxError> {
 
 /// Parses the parts of a search text, each with its byte offset, into groups of conditions that `OR` joins.
 fn parse_condition_groups(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextCondition>>, SyntaxError> {
-    let lone_or_error =
-        |at: usize| (at, "`OR` needs a word on each side; put it in quotes to search for it".to_owned());
     // Without `OR`, brackets cannot change the meaning, and may belong to a value.
     let has_or = parts.iter().any(|(_, part)| *part == OR);
 
     let mut parser = GroupParser::default();
     for &(at, part) in parts {
-        if part != OR {
+        if part == OR {
+            parser.add_or_operator(at)?;
+        } else {
             parser.add_part(at, part, has_or)?;
-        } else if parser.groups.is_empty() || parser.pending_or.replace(at).is_some() {
-            return Err(lone_or_error(at));
         }
     }
 
@@ -107,6 +105,10 @@ fn parse_condition_groups(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextC
         Some(at) => Err(lone_or_error(at)),
         None => Ok(parser.groups),
     }
+}
+
+fn lone_or_error(at: usize) -> SyntaxError {
+    (at, "`OR` needs a word on each side; put it in quotes to search for it".to_owned())
 }
 
 /// The state of [`parse_condition_groups`] between two parts.
@@ -121,6 +123,15 @@ struct GroupParser {
 }
 
 impl GroupParser {
+    /// Records an `OR`, which must follow a condition.
+    fn add_or_operator(&mut self, at: usize) -> Result<(), SyntaxError> {
+        if self.groups.is_empty() || self.pending_or.is_some() {
+            return Err(lone_or_error(at));
+        }
+        self.pending_or = Some(at);
+        Ok(())
+    }
+
     /// Parses one part other than `OR`. With `has_or`, it may open or close brackets.
     fn add_part(&mut self, at: usize, part: &str, has_or: bool) -> Result<(), SyntaxError> {
         let without_opening = if has_or { part.trim_start_matches('(') } else { part };
@@ -189,13 +200,8 @@ fn parse_condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxErro
 /// a hash. An error has the position of the mistake in `part`, and advice.
 fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondition, SyntaxError> {
     let bare = part.trim_matches(QUOTES);
-    let value_term = || SearchTerm::Value(SearchValue::read(bare));
-
-    // A final `*` asks for a prefix, as in `ransom*`. Refuse one that is too short to search for.
-    let last_word = phrase.words().next_back().unwrap_or_default();
-    let is_long_enough = last_word.chars().count() >= PREFIX_CHARS_MIN;
     let is_prefix = bare.ends_with('*');
-    if is_prefix && !is_long_enough && phrase.words().count() == 1 {
+    if is_prefix && find_last_word_if_prefixable(&phrase).is_none() && phrase.words().count() == 1 {
         return Err((0, format!("a prefix has at least {PREFIX_CHARS_MIN} characters before `*`; type more")));
     }
 
@@ -207,20 +213,34 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
         return Err((at, "`*` can only end a word, as in `ransom*`; remove it here".to_owned()));
     }
 
-    // Choose the index terms. An ordinary, unquoted word stays `Plain`, so that the caller can match it whole or as
-    // a prefix. Everything else is `Fixed`.
-    let is_plain = !part.contains(QUOTES) && is_long_enough && last_word.chars().all(char::is_alphabetic);
-    let terms = match observable {
+    if is_prefix {
         // `usize::MAX` keeps the prefix at the length that the user typed.
-        _ if is_prefix => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
-        Observable::Text(_) if is_plain => return Ok(SearchTextCondition::Plain(phrase)),
+        return Ok(SearchTextCondition::Fixed(vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))]));
+    }
+    Ok(build_word_or_value_condition(part, phrase, &observable))
+}
+
+/// Chooses the index terms for a `part` without a final `*`. An ordinary, unquoted word stays `Plain`, so that it can
+/// be retried as a prefix.
+fn build_word_or_value_condition(part: &str, phrase: Phrase, observable: &Observable) -> SearchTextCondition {
+    let value_term = || SearchTerm::Value(SearchValue::read(part.trim_matches(QUOTES)));
+    let is_plain = !part.contains(QUOTES)
+        && find_last_word_if_prefixable(&phrase).is_some_and(|word| word.chars().all(char::is_alphabetic));
+
+    let terms = match observable {
+        Observable::Text(_) if is_plain => return SearchTextCondition::Plain(phrase),
         Observable::Text(_) => vec![SearchTerm::Words(phrase)],
         // Search by value only. That also finds mentions in text, and as words these would be just common numbers.
         Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value_term()],
         // Search both ways: `Node.js`, for example, is both a domain and a product name.
         _ => vec![value_term(), SearchTerm::Words(phrase)],
     };
-    Ok(SearchTextCondition::Fixed(terms))
+    SearchTextCondition::Fixed(terms)
+}
+
+/// Returns the last word of `phrase`, if it is long enough to be searched for as a prefix.
+fn find_last_word_if_prefixable(phrase: &Phrase) -> Option<&str> {
+    phrase.words().next_back().filter(|word| word.chars().count() >= PREFIX_CHARS_MIN)
 }
 
 /// Returns the byte offset of the first `*` that a letter or digit follows.

@@ -85,10 +85,12 @@ fn render_hit(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
     };
     let from = object.country.as_deref().unwrap_or("-");
     let tlp = object.tlp.label().trim_start_matches("TLP:");
-    let place =
-        snippet.as_ref().filter(|snippet| snippet.field != PassageKind::Title.name() && snippet.line() != object.title);
-    let place =
-        place.map(|snippet| format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.line())));
+    let place = snippet
+        .as_ref()
+        .filter(|snippet| snippet.field != PassageKind::Title.name() && snippet.format_line() != object.title);
+    let place = place.map(|snippet| {
+        format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.format_line()))
+    });
     let (from, title) = mark_imported_cells(
         from,
         object.imported_from.as_deref(),
@@ -96,7 +98,7 @@ fn render_hit(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
     );
     let observed = object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
     let first_line = align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title]);
-    format!("{first_line}  reported {}{observed}\n{}", object.reported(), place.unwrap_or_default())
+    format!("{first_line}  reported {}{observed}\n{}", object.format_reported_day(), place.unwrap_or_default())
 }
 
 fn widened_search_notice(page: &SearchPage) -> &'static str {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use cresset_ui::Page;
 use cresset_ui::text::formatted;
 
-use super::link::{PivotLink, display_source, display_title};
+use super::link::{PivotLink, format_display_source, format_display_title};
 use crate::mention::Mention;
 use crate::related::{RelatedObject, RelatedObjects};
 use crate::row::ObjectRow;
@@ -74,24 +74,21 @@ impl RelatedGraph {
         let rows = chosen.len().max(hits.len());
         let node_y = |row: usize, count: usize| TOP + ((rows - count) * ROW + (2 * row + 1) * ROW) / 2;
 
-        // Join each shared feature to every object that has it.
         let mut features = Vec::new();
-        let mut edges = Vec::new();
         for (row, reason) in chosen.iter().enumerate() {
-            let feature = RelatedGraphNode::from_feature(page, reason, node_y(row, chosen.len()));
-            for (hit_row, hit) in hits.iter().enumerate() {
-                if hit.reasons.contains(reason) {
-                    // An edge is the height of each end, and a CSS class.
-                    edges.push((feature.y, node_y(hit_row, hits.len()), feature.class));
-                }
-            }
-            features.push(feature);
+            features.push(RelatedGraphNode::from_feature(page, reason, node_y(row, chosen.len())));
         }
 
-        // Place the objects in the other column, best first.
         let mut objects = Vec::new();
         for (row, hit) in hits.iter().enumerate() {
             objects.push(RelatedGraphNode::from_object(&hit.object, node_y(row, hits.len())));
+        }
+
+        // Join each shared feature to every object that has it.
+        let mut edges = Vec::new();
+        for (reason, feature) in chosen.iter().zip(&features) {
+            let holders = hits.iter().zip(&objects).filter(|(hit, _)| hit.reasons.contains(reason));
+            edges.extend(holders.map(|(_, object)| (feature.y, object.y, feature.class)));
         }
 
         Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects, edges }
@@ -108,7 +105,7 @@ impl RelatedGraphNode {
 
     /// The node of a related object, labelled with its source and title.
     fn from_object(object: &ObjectRow, y: usize) -> Self {
-        let full_label = display_title(object);
+        let full_label = format_display_title(object);
         let label = match object.imported_from.as_deref().or(object.country.as_deref()) {
             Some(country) => format!("{country} · {full_label}"),
             None => full_label.clone(),
@@ -157,12 +154,12 @@ impl ReportChart {
         // One mark for each object: its time gives the horizontal position, and its country the row.
         let mut marks = Vec::new();
         for object in objects {
-            let row = countries.iter().position(|country| *country == display_source(object)).unwrap_or(0);
+            let row = countries.iter().position(|country| *country == format_display_source(object)).unwrap_or(0);
             marks.push(ReportChartPoint {
                 x: format_time_position(object.reported_at, first, last),
                 y: row_y(row),
                 is_subject: object.uuid == result.object.uuid,
-                label: display_title(object),
+                label: format_display_title(object),
             });
         }
 
@@ -180,7 +177,7 @@ impl ReportChart {
 fn list_sources_by_first_report(mut objects: Vec<&ObjectRow>) -> Vec<String> {
     objects.sort_by_key(|object| object.reported_at);
     let mut sources = Vec::new();
-    for source in objects.into_iter().map(display_source) {
+    for source in objects.into_iter().map(format_display_source) {
         if !sources.contains(&source) {
             sources.push(source);
         }

@@ -29,10 +29,10 @@ impl PivotLink {
     }
 }
 
-pub(super) fn display_title(object: &ObjectRow) -> String {
+pub(super) fn format_display_title(object: &ObjectRow) -> String {
     title_with_exercise_marker(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
 }
 
-pub(super) fn display_source(object: &ObjectRow) -> String {
+pub(super) fn format_display_source(object: &ObjectRow) -> String {
     format_origin_via_hub(object.imported_from.as_deref(), text::source(object.country.as_deref()))
 }

@@ -22,7 +22,7 @@ use crate::pages::navigation::SEARCH;
 use crate::profile::{
     DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, build_profile,
 };
-use crate::reference::{EntityAlias, ReferenceStore, format_topic};
+use crate::reference::{Entity, EntityAlias, ReferenceCatalogue, ReferenceStore, format_topic};
 
 /// Minimum and maximum number of columns in the timeline chart.
 const COLUMNS_MIN: u64 = 14;
@@ -137,20 +137,27 @@ async fn find_preferred_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<St
     let store = ReferenceStore::new(viewer.context());
     let catalogue = viewer.run_blocking_for_page(move || Ok(store.load_catalogue()?)).await?;
 
-    let entity = match &pivot {
-        Pivot::Topic(text) => Topic::parse(text).and_then(|topic| catalogue.find_entity(&topic)),
-        Pivot::Name(name) => catalogue.find_entity_by_name(name),
-        Pivot::Value(id) => {
-            let technique = Topic::new(TopicKind::Technique, id).filter(|topic| topic.name.eq_ignore_ascii_case(id));
-            technique.and_then(|topic| catalogue.find_entity(&topic))
-        }
-        Pivot::Tag(_) => None,
-    };
+    let Some(Entity { topic, .. }) = find_pivot_entity(&catalogue, &pivot) else { return Ok(None) };
 
     // An operator may have given an entity's preferred name to another, which must not lead in a circle.
-    let is_stable = |topic: &&Topic| catalogue.canonical_topic(topic).name == topic.name;
-    let topic = entity.map(|entity| &entity.topic).filter(is_stable).map(format_topic);
-    Ok(topic.filter(|topic| pivot != Pivot::Topic(topic.clone())))
+    if catalogue.canonical_topic(topic).name != topic.name {
+        return Ok(None);
+    }
+    let preferred = format_topic(topic);
+    Ok(if pivot == Pivot::Topic(preferred.clone()) { None } else { Some(preferred) })
+}
+
+/// Finds the entity that a topic, a name or the id of a technique means.
+fn find_pivot_entity<'c>(catalogue: &'c ReferenceCatalogue, pivot: &Pivot) -> Option<&'c Entity> {
+    match pivot {
+        Pivot::Topic(text) => catalogue.find_entity(&Topic::parse(text)?),
+        Pivot::Name(name) => catalogue.find_entity_by_name(name),
+        Pivot::Value(id) => {
+            let technique = Topic::new(TopicKind::Technique, id).filter(|topic| topic.name.eq_ignore_ascii_case(id))?;
+            catalogue.find_entity(&technique)
+        }
+        Pivot::Tag(_) => None,
+    }
 }
 
 async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Result<SubjectProfile, PageError> {

@@ -36,7 +36,7 @@ impl SavedSearchCards {
 
 impl SavedSearch {
     /// The fields with which the search page repeats it. The page takes values as a part of the text.
-    fn form_fields(&self) -> Vec<(&'static str, String)> {
+    fn build_form_fields(&self) -> Vec<(&'static str, String)> {
         let search = &self.search;
         let values = search.values.iter().map(|value| format!(" \"{}\"", value.replace('"', " ")));
         let mut fields =

@@ -92,36 +92,11 @@ impl AttackObjects {
         self.add_record(uuid, kind, object)
     }
 
-    /// Adds an actor, malware, campaign or technique from a MITRE ATT&CK file, and counts it for its domain, the
-    /// part of ATT&CK that it belongs to, such as Enterprise or Mobile. An object without a valid name or ATT&CK id
-    /// is skipped, and one without a domain is added but not counted. Both return `None`.
+    /// Adds an actor, malware, campaign or technique, and counts it for its domain, such as Enterprise. Returns `None`
+    /// if it is invalid and skipped, or has no domain to count.
     fn add_record(&mut self, uuid: String, kind: TopicKind, object: &AttackObject) -> Option<()> {
-        // The kill chain tells the domain best. Otherwise take a stated one, and Enterprise before the others.
-        let phases = Vec::from_iter(
-            object.kill_chain_phases.iter().flatten().filter(|phase| is_attack_source(&phase.kill_chain_name)),
-        );
-        let phase_domain = phases.iter().find_map(|phase| parse_domain(&phase.kill_chain_name));
-        let domain = phase_domain.or(object.stated_domain());
-
-        // The file comes from outside, so validate each name and cap each list. Aliases may be in either of two
-        // fields.
-        let aliases = object.aliases.iter().chain(&object.x_mitre_aliases).flatten();
-        let record = ReferenceRecord {
-            kind,
-            name: trim_and_validate_name(object.name.as_deref()?)?,
-            id: Some(object.attack_id().filter(|id| is_attack_id(kind, id))?.to_owned()),
-            aliases: aliases.filter_map(|alias| trim_and_validate_name(alias)).take(ALIASES_MAX).collect(),
-            description: summarise_description(object.description.as_deref().unwrap_or_default()),
-
-            // ATT&CK states the tactics of a technique as phases of its kill chain.
-            tactics: phases
-                .iter()
-                .filter_map(|phase| trim_and_validate_name(&phase.phase_name))
-                .take(ALIASES_MAX)
-                .collect(),
-            domain: domain.clone(),
-            modified: object.parse_modified().unwrap_or_default(),
-        };
+        let record = object.to_record(kind)?;
+        let domain = record.domain.clone();
 
         self.source.add_record(uuid, record);
         *self.domains.entry(domain?).or_default() += 1;
@@ -176,6 +151,30 @@ impl AttackObjects {
 }
 
 impl AttackObject {
+    /// Converts the object to a record, unless it lacks a valid name or ATT&CK id. The file comes from outside, so each
+    /// name is validated and each list is capped.
+    fn to_record(&self, kind: TopicKind) -> Option<ReferenceRecord> {
+        let aliases = self.aliases.iter().chain(&self.x_mitre_aliases).flatten();
+        let tactics = self.iter_attack_phases().filter_map(|phase| trim_and_validate_name(&phase.phase_name));
+        let phase_domain = self.iter_attack_phases().find_map(|phase| parse_domain(&phase.kill_chain_name));
+
+        Some(ReferenceRecord {
+            kind,
+            name: trim_and_validate_name(self.name.as_deref()?)?,
+            id: Some(self.attack_id().filter(|id| is_attack_id(kind, id))?.to_owned()),
+            aliases: aliases.filter_map(|alias| trim_and_validate_name(alias)).take(ALIASES_MAX).collect(),
+            description: summarise_description(self.description.as_deref().unwrap_or_default()),
+            tactics: tactics.take(ALIASES_MAX).collect(),
+            domain: phase_domain.or(self.stated_domain()),
+            modified: self.parse_modified().unwrap_or_default(),
+        })
+    }
+
+    /// Iterates over the phases of ATT&CK's own kill chains, which state a technique's tactics and tell its domain best.
+    fn iter_attack_phases(&self) -> impl Iterator<Item = &KillChainPhase> {
+        self.kill_chain_phases.iter().flatten().filter(|phase| is_attack_source(&phase.kill_chain_name))
+    }
+
     fn attack_id(&self) -> Option<&str> {
         let references = self.external_references.iter().flatten();
         references
