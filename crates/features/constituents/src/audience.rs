@@ -1,6 +1,5 @@
 //! Finds the constituents whose assets an object mentions.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -95,10 +94,7 @@ impl ConcernService {
         let output = reader.output();
 
         // The index of assets only narrows the search, so each candidate is then matched exactly.
-        let candidates = match views.load_asset_index(viewer, output)? {
-            Some(subjects) => matcher.find_candidates(&subjects, &products),
-            None => BTreeSet::new(),
-        };
+        let candidates = views.find_candidate_accounts(reader, &matcher)?;
         let mut rows = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)) {
             let Some(assets) = account.assets.as_deref() else { continue };

@@ -193,7 +193,7 @@ fn format_exploited_section(response: &ConcernsResponse) -> String {
         text += "\nKnown exploited vulnerabilities. The lists give no versions, so check the vendor's advisory.\n";
     }
     for reason in response.found.exploited.iter().map(|concern| &concern.reason) {
-        let line = format!("{}: {} (registered: {})", reason.value, reason.vulnerability_ids(), reason.asset);
+        let line = format!("{}: {} (registered: {})", reason.value, reason.join_vulnerability_ids(), reason.asset);
         text += &format!("  {}\n", escape_untrusted(&line));
     }
     text

@@ -1,7 +1,9 @@
 //! Lists the objects that concern one account. They are found through the index, so a new account also sees older objects.
 
+use std::ops::Bound;
+
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::access::{AccessService, ObjectHandle, Reader};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
@@ -94,31 +96,20 @@ impl ConcernService {
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
         let mut builder = ConcernListBuilder::new(selection)?;
-        let before = match split_cursor(selection)? {
-            Some((time, id)) => Some((time, ObjectUuid::parse_hyphenated(id).map_err(|_| invalid_cursor_error())?)),
-            None => None,
-        };
+        let before = decode_time_cursor(selection)?;
 
         // Only the first page also lists the known exploited vulnerabilities in the account's products.
         if before.is_none() {
             builder.page.exploited = self.list_exploited_since(account, selection.since)?;
         }
 
-        // The index gives candidates. Match each exactly, until the page is full.
+        // The index gives candidates. Several can share the cursor's second, so the id decides which are listed already.
         let until = before.map_or(u64::MAX, |(time, _)| time);
         let candidates = self.find_candidates(reader, account, selection.since, until)?;
-        for (&(time, id), handle) in candidates.iter().rev() {
-            // Several objects can share the cursor's second, so the id decides which were already listed.
-            let was_on_earlier_page = before.is_some_and(|before| (time, id) >= before);
-            if was_on_earlier_page {
-                continue;
-            }
-            if reader.is_cancelled() {
-                break;
-            }
+        let unlisted = candidates.range((Bound::Unbounded, before.map_or(Bound::Unbounded, Bound::Excluded)));
 
-            // Skip a candidate that is hidden or no real match. Add any other, with the cursor that continues after
-            // it.
+        // Match each exactly, until the page is full.
+        for (&(time, id), handle) in unlisted.rev().take_while(|_| !reader.is_cancelled()) {
             let Some(item) = self.match_object(reader, account, handle)? else { continue };
             let has_room = builder.try_add_item(item, format!("{time}.{}", id.hyphenated()));
             if !has_room {
@@ -189,37 +180,18 @@ impl ConcernService {
 
         // An object that follows the cursor in the feed can have a slightly earlier time of storage.
         let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
-        let mut pending = self.find_candidates(reader, account, since, u64::MAX)?;
+        let pending = self.find_candidates(reader, account, since, u64::MAX)?;
+        let mut feed = CandidateFeed { pending, position: Cursor::START, after };
 
-        // Only the change feed records the storage order. Read it near each candidate, and skip the stretches in between.
-        let mut position = Cursor::START;
-        while let Some(&(earliest, _)) = pending.keys().next()
-            && !reader.is_cancelled()
-        {
-            // Jump to the oldest remaining candidate, but never backwards, and read one page of the feed.
-            position = access.cursor_at(UnixSeconds(earliest))?.max(position);
-            let page = access.changes_after(position, CHANGES).next_page()?;
-            let is_last_page = !page.more;
-            position = page.next;
-
-            for (cursor, handle) in page.into_stored_versions() {
-                // Tick the candidate off. Skip other objects, and those that the client has already.
-                if !remove_candidate(&mut pending, &handle) || cursor <= after {
-                    continue;
-                }
-
-                // Match it exactly. Its cursor has the time, for the next index search, and the position in the
-                // feed.
+        while !feed.pending.is_empty() && !reader.is_cancelled() {
+            for (cursor, handle) in feed.take_next_batch(access)? {
                 let Some(item) = self.match_object(reader, account, &handle)? else { continue };
-                let has_room =
-                    builder.try_add_item(item, format!("{}.{}", handle.stored.0, access.encode_cursor(cursor)?));
-                if !has_room {
+
+                // Its cursor has the time, for the next index search, and the position in the feed.
+                let item_cursor = format!("{}.{}", handle.stored.0, access.encode_cursor(cursor)?);
+                if !builder.try_add_item(item, item_cursor) {
                     return Ok(builder.page);
                 }
-            }
-
-            if is_last_page {
-                break;
             }
         }
         Ok(builder.page)
@@ -232,6 +204,40 @@ impl ConcernService {
             None => Ok((0, Cursor::START)),
         }
     }
+}
+
+/// Puts candidates into storage order, which only the change feed records.
+struct CandidateFeed {
+    pending: Candidates,
+    /// How far the feed has been read.
+    position: Cursor,
+    /// The client has everything up to here already.
+    after: Cursor,
+}
+
+impl CandidateFeed {
+    /// Reads one page of the feed, and takes out the candidates on it. None stays pending after the last page.
+    fn take_next_batch(&mut self, access: &AccessService) -> Result<Vec<(Cursor, ObjectHandle)>, ServiceError> {
+        // Jump to the oldest remaining candidate, but never backwards.
+        let Some(&(earliest, _)) = self.pending.keys().next() else { return Ok(Vec::new()) };
+        let start = access.cursor_at(UnixSeconds(earliest))?.max(self.position);
+        let page = access.changes_after(start, CHANGES).next_page()?;
+        let is_last_page = !page.more;
+        self.position = page.next;
+
+        let mut batch = Vec::from_iter(page.into_stored_versions());
+        batch.retain(|(cursor, handle)| remove_candidate(&mut self.pending, handle) && *cursor > self.after);
+        if is_last_page {
+            self.pending.clear();
+        }
+        Ok(batch)
+    }
+}
+
+/// Decodes the selection's cursor into the storage time and the id of the last object on the previous page.
+fn decode_time_cursor(selection: &ConcernSelection) -> Result<Option<(u64, ObjectUuid)>, ServiceError> {
+    let Some((time, id)) = split_cursor(selection)? else { return Ok(None) };
+    Ok(Some((time, ObjectUuid::parse_hyphenated(id).map_err(|_| invalid_cursor_error())?)))
 }
 
 /// Removes exactly this version from `pending`, and returns whether it was there.

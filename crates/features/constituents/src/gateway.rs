@@ -85,7 +85,10 @@ impl ConcernService {
 }
 
 fn routes() -> OpenApiRouter<Arc<ConcernService>> {
-    OpenApiRouter::new().routes(routes!(feed)).routes(routes!(show_concerns_page)).routes(routes!(serve_stylesheet))
+    OpenApiRouter::new()
+        .routes(routes!(serve_concerns_feed))
+        .routes(routes!(show_concerns_page))
+        .routes(routes!(serve_stylesheet))
 }
 
 impl HubFeature for ConcernService {
@@ -141,7 +144,7 @@ impl HubFeature for ConcernService {
         )
     ))
 )]
-async fn feed(
+async fn serve_concerns_feed(
     State(concerns): State<Arc<ConcernService>>,
     caller: Caller,
     options: Result<Query<FeedOptions>, QueryRejection>,

@@ -94,10 +94,7 @@ impl HostsExtract {
         let schema = formats.schema(&view.share().media_type);
 
         // Flag an object that, as a whole, is about a victim or a person and not about an attacker.
-        let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
-        if let Some((index, unit)) = container
-            && is_about_non_attacker(&unit)
-        {
+        if let Some(index) = find_non_attacker_container(view) {
             emit(index, None, HostRow::Personal);
         }
 
@@ -119,14 +116,7 @@ impl HostsExtract {
                 }
             }
 
-            // The hosts of a unit about a victim are the victim's identifiers. Otherwise they are its values.
-            let values = match identifiers {
-                Some(identifiers) => identifiers.to_vec(),
-                None => list_unit_values(schema, &unit, is_batch),
-            };
-            if values.is_empty() || schema.is_deleted(&unit) {
-                continue;
-            }
+            let Some(values) = select_host_candidates(schema, &unit, identifiers, is_batch) else { continue };
 
             // An IntelMQ event can span several units. `last_attack` remembers the one that describes the attack,
             // from which a later unit of that event completes its report.
@@ -193,6 +183,27 @@ impl HostReport {
         self.kind = kinds.join(", ");
         self.time = get_event_field(unit, "time.source");
     }
+}
+
+/// Returns the index of the container unit, if it is about somebody other than an attacker.
+fn find_non_attacker_container(view: &VerifiedView) -> Option<usize> {
+    let (index, unit) = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container)?;
+    is_about_non_attacker(&unit).then_some(index)
+}
+
+/// Selects the values of a unit that may be hosts: the identifiers of its `victim`, or else its own values. `None` if
+/// there are none, or if the unit is deleted.
+fn select_host_candidates(
+    schema: &dyn Schema,
+    unit: &Unit,
+    victim: Option<&[Observable]>,
+    is_batch: bool,
+) -> Option<Vec<Observable>> {
+    let values = match victim {
+        Some(identifiers) => identifiers.to_vec(),
+        None => list_unit_values(schema, unit, is_batch),
+    };
+    if values.is_empty() || schema.is_deleted(unit) { None } else { Some(values) }
 }
 
 /// Lists the values of a unit that is not about a victim. A link is only a reference, and has none.

@@ -1,6 +1,7 @@
 //! Finds the accounts to notify about a new version of an object, or about a newly exploited vulnerability.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
 use cresset_analysis::exploited::Day;
 use cresset_gateway::accounts::Account;
@@ -12,7 +13,7 @@ use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus};
 use crate::service::ConcernService;
 use crate::views::{ObjectViewCache, Reasons};
 
-/// An entry that was listed longer ago is no news, even if this hub has only just loaded it.
+/// An entry that was listed longer ago is not news, even if this hub has only just loaded it.
 const NEWS_DAYS: u64 = 30;
 
 /// The exploited vulnerabilities that arrived after some position.
@@ -80,28 +81,17 @@ impl ConcernService {
         let mut views = ObjectViewCache::new(&self.access, &products, handle, is_current);
         let candidates = match only {
             Some(account) => BTreeSet::from([account]),
-            None => match views.load_asset_index(reader.principal(), reader.output())? {
-                Some(subjects) => matcher.find_candidates(&subjects, &products),
-                None => BTreeSet::new(),
-            },
+            None => views.find_candidate_accounts(&reader, &matcher)?,
         };
         if candidates.is_empty() {
             return Ok(Vec::new());
         }
 
-        // Prepare the same cache for the previous version, if any. `false` says that it is not the current one.
+        let enabled = candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled());
         let previous = Self::find_previous_version(&reader, handle)?;
-        let mut previous_views =
+        let previous_views =
             previous.as_ref().map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));
-
-        // Compare both versions as each account sees them, so that a hidden change notifies nobody.
-        let mut recipients = Vec::new();
-        for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
-            if has_new_match_for(account, &mut views, previous_views.as_mut())? {
-                recipients.push(account.id);
-            }
-        }
-        Ok(recipients)
+        select_accounts_with_new_matches(&Vec::from_iter(enabled), views, previous_views)
     }
 
     /// Finds the newest version before `handle` that was not withdrawn.
@@ -109,6 +99,21 @@ impl ConcernService {
         let versions = reader.list_version_handles(&handle.object.uuid)?;
         Ok(versions.into_iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn))
     }
+}
+
+/// Compares two versions of an object as each account sees them, so that a hidden change notifies nobody.
+fn select_accounts_with_new_matches(
+    accounts: &[&Arc<Account>],
+    mut current: ObjectViewCache<'_>,
+    mut previous: Option<ObjectViewCache<'_>>,
+) -> Result<Vec<AccountId>, StoreError> {
+    let mut recipients = Vec::new();
+    for account in accounts {
+        if has_new_match_for(account, &mut current, previous.as_mut())? {
+            recipients.push(account.id);
+        }
+    }
+    Ok(recipients)
 }
 
 /// Whether `account` sees a match in the `current` version of an object that the `previous` one lacked.

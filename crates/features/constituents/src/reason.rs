@@ -100,12 +100,12 @@ impl AssetMatchReason {
     }
 
     /// Lists the ids of all vulnerabilities.
-    pub fn vulnerability_ids(&self) -> String {
+    pub fn join_vulnerability_ids(&self) -> String {
         Vec::from_iter(self.vulnerabilities.iter().map(|vulnerability| vulnerability.id.as_str())).join(", ")
     }
 
     /// Lists the first few vulnerabilities, exploited ones first. Empty if there are none.
-    pub fn vulnerabilities_text(&self) -> String {
+    pub fn summarise_vulnerabilities(&self) -> String {
         let mut all = Vec::from_iter(&self.vulnerabilities);
         all.sort_by_key(|entry| !entry.is_exploited());
         let name =
@@ -129,7 +129,7 @@ impl Display for AssetMatchReason {
         };
         let exercise = if self.exercise { "EXERCISE: " } else { "" };
         write!(f, "{exercise}{} {status}", self.value)?;
-        let vulnerabilities = self.vulnerabilities_text();
+        let vulnerabilities = self.summarise_vulnerabilities();
         let facts = [vulnerabilities.as_str(), self.detail.as_str(), self.time.as_deref().unwrap_or_default()];
         let facts: Vec<&str> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();
         if !facts.is_empty() {

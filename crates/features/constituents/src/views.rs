@@ -1,11 +1,11 @@
 //! Caches the policy-filtered views of one object version while it is matched against many accounts.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{
-    AccessService, CarriedMarkings, Extract, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
+    AccessService, AccountId, CarriedMarkings, Extract, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
 };
 use cresset_interop::assets::{Asset, Assets};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -16,6 +16,7 @@ use cresset_provenance::StoreError;
 use crate::asset_index::ObjectAssetIndex;
 use crate::exploited::ExploitedProducts;
 use crate::hosts::HostsExtract;
+use crate::matcher::AssetMatcher;
 use crate::product::RegisteredProduct;
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
@@ -66,6 +67,18 @@ impl<'a> ObjectViewCache<'a> {
         output: OutputTarget,
     ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
         Ok(self.cache_view_and_get_key(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+    }
+
+    /// Finds the accounts whose assets may be named in the part of the object that `reader` sees.
+    pub(crate) fn find_candidate_accounts(
+        &mut self,
+        reader: &Reader<'_>,
+        matcher: &AssetMatcher,
+    ) -> Result<BTreeSet<AccountId>, StoreError> {
+        let Some(subjects) = self.load_asset_index(reader.principal(), reader.output())? else {
+            return Ok(BTreeSet::new());
+        };
+        Ok(matcher.find_candidates(&subjects, self.exploited))
     }
 
     /// Matches `assets` against the view that policy shows to `principal`.
@@ -143,18 +156,25 @@ impl<'a> ObjectViewCache<'a> {
         }
 
         let reader = self.reader(principal.clone(), output).ignoring_assets();
-        let is_matched =
-            self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers(format));
-        let grant = if is_matched { self.find_grant(&reader)? } else { None };
-        let digest = grant.as_ref().map(ReadGrant::digest);
-        if let (Some(grant), Some(digest)) = (grant, digest)
-            && !self.subjects.contains_key(&digest)
-        {
-            let subjects = self.build_asset_index(&reader, &grant)?;
-            self.subjects.insert(digest, subjects.unwrap_or_default());
-        }
+        let digest = self.cache_asset_index(&reader)?;
         self.by_client.insert(client, digest);
         Ok(digest)
+    }
+
+    /// Caches the index of what `reader` sees, and returns its key. `None` if the object is hidden, or in a format that
+    /// is not matched.
+    fn cache_asset_index(&mut self, reader: &Reader<'_>) -> Result<Option<u64>, StoreError> {
+        if !self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers(format)) {
+            return Ok(None);
+        }
+        let Some(grant) = self.find_grant(reader)? else { return Ok(None) };
+
+        let digest = grant.digest();
+        if !self.subjects.contains_key(&digest) {
+            let subjects = self.build_asset_index(reader, &grant)?;
+            self.subjects.insert(digest, subjects.unwrap_or_default());
+        }
+        Ok(Some(digest))
     }
 
     fn build_asset_index(
@@ -165,21 +185,24 @@ impl<'a> ObjectViewCache<'a> {
         if let Some(known) = reader.find_memo(grant) {
             return Ok(Some(known));
         }
-        // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
-        let read = if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
-            let opened = reader.open_uncached(self.handle)?;
-            opened.map(|content| {
-                (ObjectAssetIndex::from_advisory(self.access.formats(), content.view()), content.grant().digest())
-            })
-        } else {
-            let found = reader.read_extract::<HostsExtract>(self.handle)?;
-            found.map(|content| (ObjectAssetIndex::from_host_rows(content.rows), content.grant.digest()))
-        };
 
-        let Some((mut index, digest)) = read else { return Ok(None) };
+        // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
+        let Some((mut index, digest)) = self.read_index_and_grant_digest(reader)? else { return Ok(None) };
         index.is_personal |= grant.kind() == ObjectKind::Telemetry;
         let is_cached = self.is_current && digest == grant.digest();
         Ok(Some(if is_cached { reader.memoise(grant, || index) } else { Arc::new(index) }))
+    }
+
+    /// Indexes the visible part of the object, and returns the digest of the grant under which it was read.
+    fn read_index_and_grant_digest(&self, reader: &Reader<'_>) -> Result<Option<(ObjectAssetIndex, u64)>, StoreError> {
+        if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
+            let Some(opened) = reader.open_uncached(self.handle)? else { return Ok(None) };
+            let index = ObjectAssetIndex::from_advisory(self.access.formats(), opened.view());
+            return Ok(Some((index, opened.grant().digest())));
+        }
+
+        let Some(extract) = reader.read_extract::<HostsExtract>(self.handle)? else { return Ok(None) };
+        Ok(Some((ObjectAssetIndex::from_host_rows(extract.rows), extract.grant.digest())))
     }
 }
 

@@ -32,20 +32,35 @@ pub(super) fn match_name(product: &RegisteredProduct, listed: &ListedProduct) ->
         return Some(NameMatch { fit: NameFit::OrderNumber, bare_version: None, is_unsplit: false });
     }
 
-    // If both sides have a package URL, compare only those: an npm and a PyPI package of the same name are different products.
-    let by_package = product.is_package() && listed.names.iter().any(ListedName::is_package);
-    let names = listed.names.iter().filter(|name| name.is_package() || !by_package);
-    let best =
-        names.filter_map(|name| product.find_best_fit(name, listed.series.is_some())).max_by_key(|(fit, _)| *fit);
+    let best = find_best_name_fit(product, listed);
 
     // The version in the listed name may be a part of that name. That reading counts only if it fits better.
-    let unsplit = listed.unsplit.as_ref().filter(|(_, first_word)| product.words().any(|word| word == first_word));
-    let unsplit = unsplit.and_then(|(name, _)| product.find_best_fit(name, false));
-    let unsplit = unsplit.filter(|(fit, _)| Some(*fit) > best.map(|(fit, _)| fit));
+    let best_fit = best.map(|(fit, _)| fit);
+    let unsplit = match_name_with_version(product, listed).filter(|(fit, _)| Some(*fit) > best_fit);
 
     let (fit, version) = unsplit.or(best)?;
     let bare_version = if product.version().is_none() { version.map(str::to_owned) } else { None };
     Some(NameMatch { fit, bare_version, is_unsplit: unsplit.is_some() })
+}
+
+/// Finds the best fit with any name of `listed`, and the registered version that goes with it.
+fn find_best_name_fit<'p>(
+    product: &'p RegisteredProduct,
+    listed: &ListedProduct,
+) -> Option<(NameFit, Option<&'p str>)> {
+    // If both sides have a package URL, compare only those: an npm and a PyPI package of the same name are different products.
+    let by_package = product.is_package() && listed.names.iter().any(ListedName::is_package);
+    let names = listed.names.iter().filter(|name| name.is_package() || !by_package);
+    names.filter_map(|name| product.find_best_fit(name, listed.series.is_some())).max_by_key(|(fit, _)| *fit)
+}
+
+/// Matches a listed name that includes its version, like `Windows 8.1`, if the registered name has that version too.
+fn match_name_with_version<'p>(
+    product: &'p RegisteredProduct,
+    listed: &ListedProduct,
+) -> Option<(NameFit, Option<&'p str>)> {
+    let (name, first_word) = listed.unsplit.as_ref()?;
+    if product.words().any(|word| word == first_word) { product.find_best_fit(name, false) } else { None }
 }
 
 /// Whether the registered product is one of several models that the listed name has, like `Relay 670` in `Relay 670/650`.

@@ -213,19 +213,25 @@ impl Advisory {
             return NameMatches::default();
         }
 
-        let listed = self.tree.listed.iter().enumerate();
-        let mut found = Vec::from_iter(listed.filter_map(|(at, listed)| Some((at, match_name(product, listed)?))));
-        // Keep only the best fits: if a name matches exactly, longer names refer to other products.
-        let best = found.iter().map(|(_, name)| name.fit).max();
-        // A list of models is the exception. It remains a partial fit, since a slash may also mark a variant.
-        let has_model = |at: usize| self.tree.listed.get(at).is_some_and(|listed| is_listed_model(product, listed));
-        found.retain(|(at, name)| Some(name.fit) == best || (best == Some(NameFit::Whole) && has_model(*at)));
+        let found = self.find_best_name_matches(product);
 
         let mut cache = self.match_cache.lock();
         if cache.len() >= REMEMBERED_MAX {
             cache.clear();
         }
         cache.entry(product.identity().to_owned()).or_insert(Arc::new(found)).clone()
+    }
+
+    /// Finds the listed products that fit best. If a name matches exactly, longer names refer to other products.
+    fn find_best_name_matches(&self, product: &RegisteredProduct) -> Vec<(usize, NameMatch)> {
+        let listed = self.tree.listed.iter().enumerate();
+        let mut found = Vec::from_iter(listed.filter_map(|(at, listed)| Some((at, match_name(product, listed)?))));
+        let best = found.iter().map(|(_, name)| name.fit).max();
+
+        // A list of models is the exception. It remains a partial fit, since a slash may also mark a variant.
+        let has_model = |at: usize| self.tree.listed.get(at).is_some_and(|listed| is_listed_model(product, listed));
+        found.retain(|(at, name)| Some(name.fit) == best || (best == Some(NameFit::Whole) && has_model(*at)));
+        found
     }
 
     /// Matches a product that is registered as `asset`, returning one match per status. The `exploited` flags are filled in later.

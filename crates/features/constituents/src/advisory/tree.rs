@@ -65,6 +65,23 @@ struct BranchContext<'d> {
 }
 
 impl<'d> BranchContext<'d> {
+    /// Adds what `branch` states: a vendor, a family, a product or a version.
+    fn with_branch(mut self, branch: &'d Value) -> Self {
+        let name = get_text(branch, "name");
+        match get_text(branch, "category").unwrap_or_default() {
+            "vendor" => self.vendor = name.unwrap_or_default(),
+            "product_family" => self.family = name,
+            "product_name" => self.product = name,
+            "product_version" | "product_version_range" => self.version = name,
+            // Cisco gives only the series, such as 15.2, as the version. The exact release is in this child branch.
+            "service_pack" | "patch_level" if name.is_some_and(|name| is_version(name) && name.contains('.')) => {
+                self.version = name;
+            }
+            _ => {}
+        }
+        self
+    }
+
     /// The version that the branches state for a product, without the product's name, which some vendors repeat there.
     fn stated_version(self, full_name: &str, version_in_name: Option<&'d str>) -> Option<&'d str> {
         let stated = self.version?;
@@ -153,19 +170,7 @@ impl AdvisoryProductTree {
     /// The recursion is bounded by the JSON parser's depth limit.
     fn add_branches<'d>(&mut self, parent: &'d Value, above: BranchContext<'d>) {
         for branch in get_array(parent, "branches") {
-            let mut here = above;
-            let name = get_text(branch, "name");
-            match get_text(branch, "category").unwrap_or_default() {
-                "vendor" => here.vendor = name.unwrap_or_default(),
-                "product_family" => here.family = name,
-                "product_name" => here.product = name,
-                "product_version" | "product_version_range" => here.version = name,
-                // Cisco gives only the series, such as 15.2, as the version. The exact release is in this child branch.
-                "service_pack" | "patch_level" if name.is_some_and(|name| is_version(name) && name.contains('.')) => {
-                    here.version = name;
-                }
-                _ => {}
-            }
+            let here = above.with_branch(branch);
             if let Some(product) = branch.get("product") {
                 self.add_product(product, here);
             }

@@ -100,20 +100,9 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
 
     // Judge each hit that matters, and group the entries by their verdict.
     let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
-    let mut contradictions = HashMap::new();
+    let mut contradictions = ContradictionCache::new();
     for hit in select_decisive_hits(hits, &direct) {
-        let Some((mut status, mut doubt)) = decide_verdict(hit.status, hit.relation, hit.comparison) else { continue };
-
-        // "Affected" becomes uncertain if another entry contradicts it.
-        if status == AssetMatchStatus::Affected && doubt.is_none() {
-            // Cache the search, because an advisory may list thousands of versions and the result depends only on
-            // these two properties.
-            let cached = contradictions.entry((hit.comparison.is_bounded, hit.comparison.nearness));
-            doubt = *cached.or_insert_with(|| find_contradiction(hit.comparison, &direct));
-            if doubt.is_some() {
-                status = AssetMatchStatus::Uncertain;
-            }
-        }
+        let Some((status, doubt)) = assess_hit(hit, &direct, &mut contradictions) else { continue };
 
         // A clear statement that the product is safe overrides uncertain matches, but not certain ones.
         if doubt.is_none() || !is_known_safe {
@@ -123,6 +112,22 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
 
     // The map is sorted, so its first verdict is the most severe.
     verdicts.pop_first()
+}
+
+/// Results of [`find_contradiction`], which depend only on a comparison's `is_bounded` and `nearness`. An advisory may
+/// list thousands of versions.
+type ContradictionCache = HashMap<(bool, Option<usize>), Option<MatchUncertainty>>;
+
+/// Decides the verdict for one hit. "Affected" becomes uncertain if one of the `direct` hits contradicts it.
+fn assess_hit(hit: &Hit<'_>, direct: &[&Hit<'_>], cache: &mut ContradictionCache) -> Option<ProductVerdict> {
+    let verdict = decide_verdict(hit.status, hit.relation, hit.comparison)?;
+    if verdict != (AssetMatchStatus::Affected, None) {
+        return Some(verdict);
+    }
+
+    let cached = cache.entry((hit.comparison.is_bounded, hit.comparison.nearness));
+    let doubt = *cached.or_insert_with(|| find_contradiction(hit.comparison, direct));
+    Some(if doubt.is_some() { (AssetMatchStatus::Uncertain, doubt) } else { verdict })
 }
 
 /// Leaves out the hits that add nothing to the `direct` ones.
@@ -182,50 +187,60 @@ fn suggests_fix(affected: ProductComparison<'_>, hit: &Hit<'_>) -> bool {
 /// Decides what the `status` of a listed product means for the registered one. Returns `None` if that is not
 /// concerned.
 ///
-/// The listed product is in a security advisory, and the registered one is what an organisation uses. `is_inside`
-/// says whether the registered version is among the listed ones, and `is_older` whether it precedes them. Each is
-/// `None` if that is unknown. The first arm that fits wins.
+/// The listed product is in a security advisory, and the registered one is what an organisation uses.
 fn decide_verdict(
     status: ProductStatus,
     relation: ComponentRelation,
     comparison: ProductComparison<'_>,
 ) -> Option<ProductVerdict> {
-    let ProductComparison { fit, is_inside, is_older, .. } = comparison;
     let is_itself = relation == ComponentRelation::Itself;
-    let uncertain = |doubt| Some((AssetMatchStatus::Uncertain, Some(doubt)));
-
-    match (status, is_inside) {
-        (ProductStatus::NotAffected, _) => None,
-
-        // Red Hat and others list only the fixed versions. A version that is not older has the fix, and any other
-        // may need the update.
-        (ProductStatus::Fixed, _) if is_itself && is_older == Some(false) => None,
-        (ProductStatus::Fixed, _) if is_itself => uncertain(MatchUncertainty::Update),
-
-        // The registered version is not a listed one. It may still be affected if the advisory gives only one end
-        // of the range: "first affected: 2.0" leaves 2.1 in doubt, but not 1.9.
-        (ProductStatus::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => {
-            uncertain(MatchUncertainty::Bound)
-        }
-        (ProductStatus::LastAffected, Some(false)) if is_itself && is_older != Some(false) => {
-            uncertain(MatchUncertainty::Bound)
-        }
-        (_, Some(false)) => None,
-
-        // The version may be a listed one, but something leaves a doubt. In order: the product only hosts the
-        // vulnerable component, or contains a fixed one; no status is given; the versions cannot be compared; or
-        // the name fits only in part or as a series.
-        _ if relation == ComponentRelation::Platform => uncertain(MatchUncertainty::Platform),
-        (ProductStatus::Fixed, _) => uncertain(MatchUncertainty::Update),
-        (ProductStatus::Nothing, _) => uncertain(MatchUncertainty::NoStatus),
-        (_, None) => uncertain(MatchUncertainty::Version),
-        _ if fit == NameFit::Part => uncertain(MatchUncertainty::Name),
-        _ if fit == NameFit::Series => uncertain(MatchUncertainty::Series),
-
-        // Name and version both fit, so the advisory's status applies as it stands.
-        (ProductStatus::UnderInvestigation, _) => Some((AssetMatchStatus::UnderInvestigation, None)),
-        (ProductStatus::Affected | ProductStatus::FirstAffected | ProductStatus::LastAffected, _) => {
-            Some((AssetMatchStatus::Affected, None))
-        }
+    let uncertain = |doubt| (AssetMatchStatus::Uncertain, Some(doubt));
+    if status == ProductStatus::NotAffected {
+        return None;
     }
+
+    // Red Hat and others list only the fixed versions.
+    if status == ProductStatus::Fixed && is_itself {
+        let may_lack_fix = comparison.is_older != Some(false);
+        return may_lack_fix.then_some(uncertain(MatchUncertainty::Update));
+    }
+
+    // The registered version is not among the listed ones.
+    if comparison.is_inside == Some(false) {
+        let may_be_affected = is_itself && may_be_in_open_range(status, comparison);
+        return may_be_affected.then_some(uncertain(MatchUncertainty::Bound));
+    }
+
+    Some(match find_uncertainty(status, relation, comparison) {
+        Some(doubt) => uncertain(doubt),
+        None if status == ProductStatus::UnderInvestigation => (AssetMatchStatus::UnderInvestigation, None),
+        None => (AssetMatchStatus::Affected, None),
+    })
+}
+
+/// Whether the registered version may be in a range of which the advisory gives only one end: "first affected: 2.0"
+/// leaves 2.1 in doubt, but not 1.9.
+fn may_be_in_open_range(status: ProductStatus, comparison: ProductComparison<'_>) -> bool {
+    match status {
+        ProductStatus::FirstAffected => comparison.is_older != Some(true),
+        ProductStatus::LastAffected => comparison.is_older != Some(false),
+        _ => false,
+    }
+}
+
+/// Finds the first reason to doubt that `status` applies to a registered product whose version may be a listed one.
+fn find_uncertainty(
+    status: ProductStatus,
+    relation: ComponentRelation,
+    comparison: ProductComparison<'_>,
+) -> Option<MatchUncertainty> {
+    let doubts = [
+        (relation == ComponentRelation::Platform, MatchUncertainty::Platform),
+        (status == ProductStatus::Fixed, MatchUncertainty::Update),
+        (status == ProductStatus::Nothing, MatchUncertainty::NoStatus),
+        (comparison.is_inside.is_none(), MatchUncertainty::Version),
+        (comparison.fit == NameFit::Part, MatchUncertainty::Name),
+        (comparison.fit == NameFit::Series, MatchUncertainty::Series),
+    ];
+    doubts.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt))
 }

@@ -150,7 +150,8 @@ fn split_name_part(part: &str, is_bracketed: bool, preceding: &[Word]) -> Vec<Wo
     part_words
 }
 
-/// Reads a text in brackets as an order number, if it is long, is no list, and at least two fifths of it are digits.
+/// Reads a text in brackets as an order number, if it is long, is not a list, and at least two fifths of it are
+/// digits.
 fn parse_bracketed_number(text: &str) -> Option<String> {
     let number = parse_order_number(text)?;
     let digits = number.bytes().filter(u8::is_ascii_digit).count();

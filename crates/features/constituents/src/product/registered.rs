@@ -145,7 +145,8 @@ impl RegisteredProduct {
         self.vendor.iter().chain(&self.written.words).map(|word| word.text.as_str())
     }
 
-    /// Look-up keys, of which every advisory that names the product has one among its [`keys_of`](super::words::build_lookup_keys).
+    /// Look-up keys, of which every advisory that names the product has one among [its
+    /// own](super::words::build_lookup_keys).
     pub(crate) fn lookup_keys(&self) -> BTreeSet<String> {
         self.spellings()
             .filter(|spelling| !spelling.may_be_model)
@@ -189,7 +190,7 @@ impl RegisteredProduct {
         let written = self.match_spelling(&self.written.words, name).map(|fit| (fit.min(best), self.version()));
         let guessed = self.guesses.iter().filter_map(|guess| {
             let fit = self.match_spelling(&guess.words, name)?;
-            // `Vision 130` is no version of `Vision 230`.
+            // `Vision 130` is not a version of `Vision 230`.
             let is_plausible = !guess.may_be_model || fit == NameFit::Whole || (has_series && fit == NameFit::Part);
             is_plausible.then_some((fit.min(NameFit::Part), guess.version.as_deref()))
         });
@@ -278,19 +279,24 @@ fn match_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<N
         // `Acme Medical` is not `Acme Energy`.
         let is_complete = |end: &usize| vendor.iter().skip(*end).all(Word::is_company_word);
         for end in find_vendor_ends(registered, vendor).into_iter().filter(is_complete) {
-            let Some([business, rest @ ..]) = registered.get(end..) else { continue };
-            if !business.is_any_of(&BUSINESSES) {
-                continue;
-            }
-
-            let forms = rest.iter().take_while(|word| word.is_company_word()).count();
-            let product = rest.get(forms..).unwrap_or_default();
-            // Otherwise `Acme Energy Manager` would fit every manager.
-            let has_model = product.iter().any(Word::is_model);
-            best = best.max(match_words(product, name, false).filter(|fit| has_model || *fit == NameFit::Whole));
+            best = best.max(match_after_business_word(registered.get(end..).unwrap_or_default(), name));
         }
     }
     best.min(Some(NameFit::Part))
+}
+
+/// If `words` begin with a line of business, as in `Energy Ltd Envoy`, compares the product after it with `name`.
+fn match_after_business_word(words: &[Word], name: &ListedName) -> Option<NameFit> {
+    let (business, rest) = words.split_first()?;
+    if !business.is_any_of(&BUSINESSES) {
+        return None;
+    }
+    let forms = rest.iter().take_while(|word| word.is_company_word()).count();
+    let product = rest.get(forms..).unwrap_or_default();
+
+    // A partial fit needs a model, or `Acme Energy Manager` would fit every manager.
+    let has_model = product.iter().any(Word::is_model);
+    match_words(product, name, false).filter(|fit| has_model || *fit == NameFit::Whole)
 }
 
 /// Compares the words of a registered name with a listed name. `has_vendor` says that the vendors are known to

@@ -222,34 +222,54 @@ fn add_range_word(
     let (operator, version) = VersionOperator::split_prefix(word);
     *pending_operator = operator.or(*pending_operator);
 
-    // An exact version may turn out to be a bound: before `~`, which stands for "to", or before "earlier" or
-    // "later".
-    let last = bounds.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
-    match (version, last) {
-        // The word was only an operator, or a "to" with no exact version before it.
-        ("", _) | ("~", None) => {}
+    if version.is_empty() {
+        return Some(());
+    }
 
-        // "8.0 to ...", "8.2 and earlier" and "8.2 and later" each change the preceding version.
-        ("~", Some(last)) => *last = AtLeast,
-        (word, Some(last)) if DOWNWARDS.contains(&word) => *last = UpTo,
-        (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
+    // A version takes the waiting operator, or else is exact.
+    if is_version(version) {
+        return add_version_bound(bounds, pending_operator.take().unwrap_or(Is), version, is_list);
+    }
 
-        // A version takes the waiting operator, or else is exact.
-        (version, last) if is_version(version) && !may_be_range(version) => {
-            // In `8.x < 8.2`, the first version is a lower bound too, unless the text is a list of alternatives.
-            if !is_list
-                && matches!(pending_operator, Some(Below | UpTo))
-                && let Some(last) = last
-            {
-                *last = AtLeast;
-            }
-            bounds.push((pending_operator.take().unwrap_or(Is), version.to_owned()));
-        }
-        // `2.1 SP3` is one version.
-        (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
-            bounds.last_mut()?.1.extend([" ", word]);
-        }
-        _ => return None,
+    // `2.1 SP3` is one version.
+    if version.contains(|c: char| c.is_ascii_digit()) {
+        bounds.last_mut()?.1.extend([" ", version]);
+        return Some(());
+    }
+
+    widen_last_exact_version(bounds, version)
+}
+
+/// Adds `version` with its operator. Returns `None` if it may itself be a range.
+fn add_version_bound(
+    bounds: &mut Vec<(VersionOperator, String)>,
+    operator: VersionOperator,
+    version: &str,
+    is_list: bool,
+) -> Option<()> {
+    if may_be_range(version) {
+        return None;
+    }
+
+    // In `8.x < 8.2`, the first version is a lower bound too, unless the text is a list of alternatives.
+    let ends_interval = !is_list && matches!(operator, Below | UpTo);
+    if ends_interval && let Some((last @ Is, _)) = bounds.last_mut() {
+        *last = AtLeast;
+    }
+    bounds.push((operator, version.to_owned()));
+    Some(())
+}
+
+/// Turns the preceding exact version into a bound, as `word` says: "earlier", "later", or `~`, which stands for "to".
+/// Returns `None` for any other word. Only `~` may come without such a version.
+fn widen_last_exact_version(bounds: &mut [(VersionOperator, String)], word: &str) -> Option<()> {
+    let Some((last @ Is, _)) = bounds.last_mut() else { return (word == "~").then_some(()) };
+    if word == "~" || UPWARDS.contains(&word) {
+        *last = AtLeast;
+    } else if DOWNWARDS.contains(&word) {
+        *last = UpTo;
+    } else {
+        return None;
     }
     Some(())
 }
@@ -281,13 +301,15 @@ pub(crate) fn split_name_and_version(full: &str) -> (String, Option<String>) {
 
     // In `ABC prior to 4.2`, the words before the number belong to the version.
     let before = Vec::from_iter(words.iter().take(start).copied()).join(" ");
-    let bound = BEFORE_VERSION
-        .iter()
-        .filter(|(phrase, _)| *phrase != "-")
-        .find_map(|(phrase, sign)| Some((before.strip_suffix(phrase)?.strip_suffix(' ')?, *sign)));
-    let (before, sign) = bound.unwrap_or((&before, ""));
+    let (before, sign) = split_trailing_range_phrase(&before).unwrap_or((&before, ""));
     let name = Vec::from_iter(std::iter::once(before).chain(words.iter().skip(end).copied())).join(" ");
     (name, Some(format!("{sign}{version}")))
+}
+
+/// Splits a phrase such as `prior to` off the end of `text`. Returns the rest, and the phrase's operator.
+fn split_trailing_range_phrase(text: &str) -> Option<(&str, &'static str)> {
+    let mut phrases = BEFORE_VERSION.iter().filter(|(phrase, _)| *phrase != "-");
+    phrases.find_map(|(phrase, sign)| Some((text.strip_suffix(phrase)?.strip_suffix(' ')?, *sign)))
 }
 
 /// Finds the word with which the version in a name begins. The first word always belongs to the name.
