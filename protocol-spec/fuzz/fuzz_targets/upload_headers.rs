@@ -24,7 +24,7 @@ fuzz_target!(|input: (&str, u64)| {
             assert_eq!(headers::parse_metadata(&canonical), Ok(pairs));
         }
     }
-    let name = headers::safe_file_name(text);
+    let name = headers::sanitise_file_name(text);
     assert!(!name.is_empty() && !name.starts_with(['.', '-']));
     assert!(name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)));
 });

@@ -53,7 +53,8 @@ impl GradualDeleter {
     }
 }
 
-/// Whether a large file is safe to truncate: no backup has a hard link to it, and no reader holds a shared lock.
+/// Locks a large file if it is safe to truncate: no backup has a hard link to it, and no reader holds a shared
+/// lock. Returns whether it did.
 fn may_shrink(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0 && metadata.len() > STEP_BYTES)
         && file.try_lock().is_ok()

@@ -82,7 +82,8 @@ impl OpenedAttachment {
         Ok(Bytes::from(chunk).slice(content))
     }
 
-    /// Builds the error for a chunk that fails to decrypt, distinguishing bad encryption at the origin from local disk damage.
+    /// Builds the error for a chunk that fails to decrypt, distinguishing bad encryption at the origin from local
+    /// disk damage. A damaged copy is deleted, unless it is under legal hold.
     fn decryption_error(&self, number: u32) -> ServiceError {
         let stored = self.file.read_digests().and_then(|digests| Ok((digests, self.file.read_chunk(number)?)));
         let is_as_published = stored.is_ok_and(|(digests, chunk)| {

@@ -80,24 +80,41 @@ impl AttachmentMaintenance {
         &self,
         verifies_content: bool,
     ) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
-        let AttachmentContext { manifests, directory, log, .. } = &*self.context;
+        let AttachmentContext { manifests, log, .. } = &*self.context;
         let own = manifests.list_live_records()?.into_iter().filter(|record| record.origin == log.me);
 
         let mut damaged = Vec::new();
         for id in own.map(|record| record.object.uuid) {
-            let file = ContentFile::open(&FileStage::Own.path(&directory.path, &id), false);
-            let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-            // The manifest may have been destroyed since the scan.
-            let stored = if is_missing || verifies_content { self.context.load_manifest(&id)? } else { None };
-            let Some(StoredManifest { manifest, .. }) = stored else { continue };
-            if !file.and_then(|file| self.matches_manifest(&file, &manifest)).unwrap_or(false) {
-                damaged.push((id, if is_missing { ContentDamage::Missing } else { ContentDamage::Wrong }));
+            if let Some(damage) = self.detect_file_damage(&id, verifies_content)? {
+                damaged.push((id, damage));
             }
         }
 
         let missing = damaged.iter().filter(|(_, damage)| *damage == ContentDamage::Missing).count();
         self.missing.store(missing as u64, Ordering::Relaxed);
         Ok(damaged)
+    }
+
+    /// Checks that one of this hub's files exists and, with `verifies_content`, that it matches its manifest.
+    fn detect_file_damage(
+        &self,
+        id: &ObjectUuid,
+        verifies_content: bool,
+    ) -> Result<Option<ContentDamage>, ServiceError> {
+        let file = ContentFile::open(&FileStage::Own.path(&self.context.directory.path, id), false);
+        let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        if !is_missing && !verifies_content {
+            return Ok(None);
+        }
+
+        // The manifest may have been destroyed since the scan.
+        let Some(stored) = self.context.load_manifest(id)? else { return Ok(None) };
+        if is_missing {
+            return Ok(Some(ContentDamage::Missing));
+        }
+
+        let is_intact = file.and_then(|file| self.matches_manifest(&file, &stored.manifest)).unwrap_or(false);
+        Ok((!is_intact).then_some(ContentDamage::Wrong))
     }
 
     fn matches_manifest(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {

@@ -21,6 +21,7 @@ use cresset_interop::attachment::{AttachmentDescription, AttachmentKind};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::BASE64;
+use indicatif::ProgressBar;
 use serde::de::IgnoredAny;
 
 use super::progress::{new_progress_bar, print_note, print_resume_note};
@@ -251,33 +252,45 @@ fn upload_content(
     file: &File,
     upload: &UploadProgress,
 ) -> Result<u64, CommandError> {
-    let file_error = |source| CommandError::file_error(path, source);
     let mut offset = upload.offset;
     let size = upload.size;
-    let target = format!("{UPLOADS}/{}/content", upload.id);
     let bar = new_progress_bar("storing", offset, size);
 
     while offset < size {
-        // Send the next part, from the offset that the hub has confirmed.
-        let mut part = file.try_clone().map_err(file_error)?;
-        part.seek(SeekFrom::Start(offset)).map_err(file_error)?;
-        let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
-
-        let query = QueryStringBuilder::default().with_parameter("offset", Some(offset));
-        let response: UploadProgress = match client.upload_stream(&target, query, part) {
-            // The error came from reading the local file, not from the hub.
-            Err(ClientError::Http(error)) if error.is_user() => return Err(file_error(io::Error::other(error))),
-            response => response?,
-        };
+        let confirmed_offset = upload_part(client, path, file, upload, offset, &bar)?;
 
         // No progress means that the file has shrunk. The caller notices the missing bytes.
-        if response.offset <= offset {
+        if confirmed_offset <= offset {
             break;
         }
-        offset = response.offset;
+        offset = confirmed_offset;
     }
 
     Ok(offset)
+}
+
+/// Sends at most [`PART_BYTES`] of the file from `offset` on, and returns the offset that the hub confirms.
+fn upload_part(
+    client: &ControlClient,
+    path: &Path,
+    file: &File,
+    upload: &UploadProgress,
+    offset: u64,
+    bar: &ProgressBar,
+) -> Result<u64, CommandError> {
+    let file_error = |source| CommandError::file_error(path, source);
+    let mut part = file.try_clone().map_err(file_error)?;
+    part.seek(SeekFrom::Start(offset)).map_err(file_error)?;
+    let part = bar.wrap_read(part.take(PART_BYTES.min(upload.size - offset)));
+
+    let target = format!("{UPLOADS}/{}/content", upload.id);
+    let query = QueryStringBuilder::default().with_parameter("offset", Some(offset));
+    match client.upload_stream(&target, query, part) {
+        Ok(UploadProgress { offset, .. }) => Ok(offset),
+        // The error came from reading the local file, not from the hub.
+        Err(ClientError::Http(error)) if error.is_user() => Err(file_error(io::Error::other(error))),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Builds the request that starts an upload, from the command line and the file's metadata.

@@ -11,6 +11,7 @@ use cresset_api::{CommandError, CommandResult, Output};
 use cresset_hub::duration;
 use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
+use indicatif::ProgressBar;
 use serde::Serialize;
 
 use super::partial_download::PartialDownload;
@@ -111,13 +112,7 @@ fn fetch_and_wait(
     let bar = new_progress_bar("fetching", status.bytes_here, status.manifest.size);
 
     while status.state == ContentState::Fetching {
-        // Print a problem only when it first appears.
-        if status.problem != printed_problem {
-            printed_problem.clone_from(&status.problem);
-            if let Some(problem) = &status.problem {
-                bar.suspend(|| print_note(output, &format!("The fetch is waiting: {}", escape_untrusted(problem))));
-            }
-        }
+        print_problem_if_new(&status, &mut printed_problem, &bar, output);
 
         // Running out of time ends only this command. The hub goes on fetching.
         let time_left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(started_at.elapsed());
@@ -133,6 +128,18 @@ fn fetch_and_wait(
     }
 
     if status.state == ContentState::Here { Ok(status) } else { Err(fetch_failed_error(status)) }
+}
+
+/// Prints why the fetch is waiting, unless that is the `last` problem that was seen.
+fn print_problem_if_new(status: &AttachmentSummary, last: &mut Option<String>, bar: &ProgressBar, output: Output) {
+    if status.problem == *last {
+        return;
+    }
+
+    last.clone_from(&status.problem);
+    if let Some(problem) = &status.problem {
+        bar.suspend(|| print_note(output, &format!("The fetch is waiting: {}", escape_untrusted(problem))));
+    }
 }
 
 /// Returns the time between two polls for an attachment with the label `tlp`.

@@ -203,9 +203,7 @@ impl FetchManager {
 
     /// Keeps fetching until all chunks are stored or the fetch fails permanently.
     async fn fetch_with_retries(&self, item: &FileEntry) -> Result<(), Problem> {
-        let stored = block_in_place(|| self.context.load_manifest(&item.id));
-        let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
-        let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
+        let stored = self.load_required_manifest(&item.id)?;
 
         let mut pause = PAUSE_MIN;
         let mut mismatches = MismatchCounter::default();
@@ -223,6 +221,13 @@ impl FetchManager {
             tokio::time::sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);
         }
+    }
+
+    /// Loads the manifest of a fetch, which cannot go on without it.
+    fn load_required_manifest(&self, id: &ObjectUuid) -> Result<StoredManifest, Problem> {
+        let stored = block_in_place(|| self.context.load_manifest(id));
+        let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
+        stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))
     }
 
     async fn fetch_one_turn(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {

@@ -70,16 +70,23 @@ pub(super) async fn fetch_missing_chunks(
     let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first_missing);
     let missing = MissingChunks { object, layout, first: first_missing, digests };
     let received = receive_chunks(context, &mut stream, &mut writer, &missing, on_answer).await;
-    let written = writer.finish().await;
-    let stored_chunks = match (received, written) {
-        // The writer lags behind the network, so if both failed, its error is about the earlier chunk.
-        (Ok(()) | Err(FetchInterruption::Peer(_)), Err(error)) => return Err(error.into()),
-        (Err(interruption), _) => return Err(interruption),
-        (Ok(()), Ok(written)) => written,
-    };
+    let stored_chunks = prefer_earliest_error(received, writer.finish().await)?;
 
     stream.close().await;
     Ok(stored_chunks == layout.count())
+}
+
+/// Returns the number of stored chunks, or else the error that concerns the earliest chunk.
+fn prefer_earliest_error(
+    received: Result<(), FetchInterruption>,
+    written: Result<u32, WriteError>,
+) -> Result<u32, FetchInterruption> {
+    match (received, written) {
+        // The writer lags behind the network, so if both failed, its error is about the earlier chunk.
+        (Ok(()) | Err(FetchInterruption::Peer(_)), Err(error)) => Err(error.into()),
+        (Err(interruption), _) => Err(interruption),
+        (Ok(()), Ok(written)) => Ok(written),
+    }
 }
 
 /// Opens the file of a fetch, if the disk has room and the file is laid out for `size` bytes.

@@ -16,7 +16,7 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::headers::{RequestedRange, parse_range, safe_file_name};
+use super::headers::{RequestedRange, parse_range, sanitise_file_name};
 use crate::download::OpenedAttachment;
 use crate::service::AttachmentService;
 
@@ -79,7 +79,7 @@ impl AttachmentDownload {
 fn build_download_headers(content: &OpenedAttachment) -> Builder {
     // Put the TLP label in the file name, because the content itself has none.
     let label = content.manifest.tlp.label().replace([':', '+'], "-");
-    let file_name = format!("{label}_{}", safe_file_name(&content.manifest.description.name));
+    let file_name = format!("{label}_{}", sanitise_file_name(&content.manifest.description.name));
 
     Response::builder()
         // The content is untrusted, so never use a type that a browser would render.

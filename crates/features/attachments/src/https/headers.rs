@@ -64,7 +64,7 @@ pub(super) fn parse_metadata(header: &str) -> Result<BTreeMap<&str, String>, Str
 }
 
 /// Sanitises an untrusted file name for use in a header, a shell and any file system.
-pub(super) fn safe_file_name(name: &str) -> String {
+pub(super) fn sanitise_file_name(name: &str) -> String {
     let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
     // Truncate from the front to keep the extension.
     let tail = name.chars().skip(name.chars().count().saturating_sub(FILE_NAME_CHARS_MAX));
@@ -122,8 +122,8 @@ mod tests {
             ("-rf", "rf"),
             ("..", "attachment"),
         ] {
-            assert_eq!(safe_file_name(name), safe);
+            assert_eq!(sanitise_file_name(name), safe);
         }
-        assert!(safe_file_name(&format!("{}.pcap", "a".repeat(500))).ends_with("a.pcap"));
+        assert!(sanitise_file_name(&format!("{}.pcap", "a".repeat(500))).ends_with("a.pcap"));
     }
 }

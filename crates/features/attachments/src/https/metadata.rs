@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_hub::publish::request::PublishQuery;
+use cresset_interop::alert::Geometry;
 use cresset_interop::attachment::{AttachmentDescription, AttachmentKind};
 use jiff::Timestamp;
 
@@ -73,16 +74,8 @@ fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDesc
     let Some(kind) = take_value(pairs, "kind").as_deref().and_then(AttachmentKind::from_name) else {
         return Err("Upload-Metadata needs `kind`: imagery, capture, sensor, sample or other.");
     };
-    let recorded_at = match take_value(pairs, "recorded") {
-        Some(text) => Some(parse_recorded_time(&text)?),
-        None => None,
-    };
-    let geometry = match take_value(pairs, "geometry") {
-        Some(text) => Some(
-            serde_json::from_str(&text).map_err(|_| "`geometry` must be a GeoJSON Point, LineString or Polygon.")?,
-        ),
-        None => None,
-    };
+    let recorded_at = take_value(pairs, "recorded").as_deref().map(parse_recorded_time).transpose()?;
+    let geometry = take_value(pairs, "geometry").as_deref().map(parse_geometry).transpose()?;
 
     Ok(AttachmentDescription {
         title: take_value(pairs, "title").unwrap_or_else(|| name.clone()),
@@ -106,4 +99,8 @@ fn take_value(pairs: &mut BTreeMap<&str, String>, key: &str) -> Option<String> {
 fn parse_recorded_time(text: &str) -> Result<u64, &'static str> {
     let of_timestamp = || u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok();
     parse_decimal(text).or_else(of_timestamp).ok_or("`recorded` must be a time in RFC 3339 or POSIX seconds.")
+}
+
+fn parse_geometry(text: &str) -> Result<Geometry, &'static str> {
+    serde_json::from_str(text).map_err(|_| "`geometry` must be a GeoJSON Point, LineString or Polygon.")
 }

@@ -45,14 +45,17 @@ struct AttachmentListParams {
 }
 
 pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show)).routes(routes!(content))
+    OpenApiRouter::new()
+        .routes(routes!(list_attachments))
+        .routes(routes!(show_attachment))
+        .routes(routes!(download_or_start_fetch))
 }
 
 /// The attachments, newest first.
-#[utoipa::path(get, path = "/attachments", tag = "Attachments", params(AttachmentListParams),
+#[utoipa::path(get, path = "/attachments", operation_id = "list", tag = "Attachments", params(AttachmentListParams),
     responses((status = 200, description = "The attachments, each with its manifest and state. Reading TLP:RED is logged.", body = Vec<Object>))
 )]
-async fn list(
+async fn list_attachments(
     State(routes): Service,
     caller: Caller,
     page: Result<Query<AttachmentListParams>, QueryRejection>,
@@ -72,10 +75,10 @@ async fn list(
 }
 
 /// One attachment, with the progress of its fetch.
-#[utoipa::path(get, path = "/attachments/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
+#[utoipa::path(get, path = "/attachments/{id}", operation_id = "show", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses((status = 200, description = "Its manifest, `origin`, `bytes_here`, and `state`: here, absent, fetching, failed, withheld or missing.", body = Object))
 )]
-async fn show(
+async fn show_attachment(
     State(routes): Service,
     caller: Caller,
     Path(id): Path<String>,
@@ -90,7 +93,7 @@ async fn show(
 /// The content of an attachment, as a download.
 ///
 /// Supports `HEAD`, a single `Range` and `If-Range`. The `ETag` is the content's SHA-256. Each download is logged.
-#[utoipa::path(get, path = "/attachments/{id}/content", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
+#[utoipa::path(get, path = "/attachments/{id}/content", operation_id = "content", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses(
         (status = 200, description = "The complete content.", content_type = "application/octet-stream", body = String),
         (status = 206, description = "The requested range.", content_type = "application/octet-stream", body = String),
@@ -100,7 +103,7 @@ async fn show(
         (status = 507, description = "The hub has too little disk space to fetch the content.")
     )
 )]
-async fn content(
+async fn download_or_start_fetch(
     State(routes): Service,
     caller: Caller,
     Path(id): Path<String>,
@@ -112,29 +115,34 @@ async fn content(
     // An attachment's content stays at the hub that published it until somebody asks for it. Find out, with the
     // caller's rights, whether it is here yet.
     let download = read_as_caller(&routes, caller, move |attachments, reader| {
-        match attachments.status(reader, &id)?.availability {
-            ContentAvailability::Here => {}
-
-            // The caller may see only part of the description, and the file might reveal the rest.
-            ContentAvailability::Withheld => {
-                let message =
-                    "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.";
-                return Err(HttpError::forbidden(message));
-            }
-
-            // Requesting absent content starts its fetch, and tells the client when to retry.
-            _ => require_local_content(&summarise_for_reader(
-                attachments,
-                reader,
-                attachments.start_or_resume_fetch(reader, &id)?,
-            ))?,
-        }
+        require_content_or_start_fetch(attachments, reader, &id)?;
 
         // Open the file, or the range of it that the headers ask for.
         Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
     });
 
     Ok(download.await?.into_response().await?)
+}
+
+/// Succeeds if `reader` can download the content now. Absent content is fetched, and the error says when to retry.
+fn require_content_or_start_fetch(
+    attachments: &AttachmentService,
+    reader: &Reader<'_>,
+    id: &ObjectUuid,
+) -> Result<(), HttpError> {
+    match attachments.status(reader, id)?.availability {
+        ContentAvailability::Here => Ok(()),
+
+        // The caller may see only part of the description, and the file might reveal the rest.
+        ContentAvailability::Withheld => Err(HttpError::forbidden(
+            "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.",
+        )),
+
+        _ => {
+            let attachment = attachments.start_or_resume_fetch(reader, id)?;
+            require_local_content(&summarise_for_reader(attachments, reader, attachment))
+        }
+    }
 }
 
 fn require_local_content(summary: &AttachmentSummary) -> Result<(), HttpError> {

@@ -39,14 +39,19 @@ type Service = State<Arc<AttachmentRoutes>>;
 type Reply = Result<Response, HttpError>;
 
 pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
-    OpenApiRouter::new().routes(routes!(offer, create)).routes(routes!(progress, append, terminate, tunnel))
+    OpenApiRouter::new().routes(routes!(report_tus_capabilities, handle_create_upload)).routes(routes!(
+        handle_progress_request,
+        handle_append_request,
+        handle_delete_request,
+        dispatch_method_override
+    ))
 }
 
 /// Reports the supported tus version, extensions and maximum size.
-#[utoipa::path(options, path = "/attachments/uploads", tag = "Attachments",
+#[utoipa::path(options, path = "/attachments/uploads", operation_id = "offer", tag = "Attachments",
     responses((status = 204, description = "See the headers `Tus-Version`, `Tus-Extension` and `Tus-Max-Size`."))
 )]
-async fn offer() -> Reply {
+async fn report_tus_capabilities() -> Reply {
     let extensions = "creation,expiration,termination";
     let size = ATTACHMENT_BYTES_MAX.to_string();
     let headers = [(VERSIONS, VERSION), ("tus-extension", extensions), ("tus-max-size", size.as_str())];
@@ -58,14 +63,14 @@ async fn offer() -> Reply {
 /// Requires `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Optional keys are `title`, `filetype`, `to`,
 /// `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. An attachment that could not be
 /// released is rejected before any content is sent.
-#[utoipa::path(post, path = "/attachments/uploads", tag = "Attachments",
+#[utoipa::path(post, path = "/attachments/uploads", operation_id = "create", tag = "Attachments",
     responses(
         (status = 201, description = "`Location` ends with the UUID of the attachment."),
         (status = 412, description = "`Tus-Resumable` is not 1.0.0."),
         (status = 507, description = "The hub has too little disk space for the file.")
     )
 )]
-async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> Reply {
+async fn handle_create_upload(State(routes): Service, caller: Caller, headers: HeaderMap) -> Reply {
     add_version_header(routes.create_upload(&caller, &headers).await)
 }
 
@@ -73,17 +78,22 @@ async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> R
 ///
 /// tus clients use `HEAD`. `Upload-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
 /// publishes an upload that has all its bytes.
-#[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(get, path = "/attachments/uploads/{id}", operation_id = "progress", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients`, `queued` and `warnings`.", body = Object))
 )]
-async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+async fn handle_progress_request(
+    State(routes): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+    request: Request,
+) -> Reply {
     add_version_header(routes.handle_upload_request(caller, id, Method::GET, request).await)
 }
 
 /// Adds bytes to an upload. The last byte publishes the attachment.
 ///
 /// The body is `application/offset+octet-stream` of any length, and continues at `Upload-Offset`. An upload expires a day after its last bytes.
-#[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(patch, path = "/attachments/uploads/{id}", operation_id = "append", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses(
         (status = 204, description = "The bytes up to `Upload-Offset` are durable."),
         (status = 409, description = "`Upload-Offset` does not match the upload's current offset."),
@@ -92,23 +102,38 @@ async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>
         (status = 507, description = "The hub's disk is full; resume later.")
     )
 )]
-async fn append(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+async fn handle_append_request(
+    State(routes): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+    request: Request,
+) -> Reply {
     add_version_header(routes.handle_upload_request(caller, id, Method::PATCH, request).await)
 }
 
 /// Deletes an unfinished upload.
-#[utoipa::path(delete, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(delete, path = "/attachments/uploads/{id}", operation_id = "terminate", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 204, description = "The upload was deleted."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
-async fn terminate(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+async fn handle_delete_request(
+    State(routes): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+    request: Request,
+) -> Reply {
     add_version_header(routes.handle_upload_request(caller, id, Method::DELETE, request).await)
 }
 
 /// Runs the method named in `X-HTTP-Method-Override`, for clients that cannot send `PATCH` or `DELETE`.
-#[utoipa::path(post, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(post, path = "/attachments/uploads/{id}", operation_id = "tunnel", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 204, description = "The response of the named method."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
-async fn tunnel(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
+async fn dispatch_method_override(
+    State(routes): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+    request: Request,
+) -> Reply {
     let method = header_text(request.headers(), "x-http-method-override").parse().unwrap_or(Method::POST);
     add_version_header(routes.handle_upload_request(caller, id, method, request).await)
 }
@@ -243,23 +268,26 @@ impl AttachmentRoutes {
 
         // Publish the manifest, the description from which other hubs learn of the file. Do it in a separate task,
         // so that the access log is written even if the client disconnects.
-        let finishing = cresset_tasks::spawn(async move {
-            let response = self
-                .attachments
-                .uploads()
-                .publish_or_queue_manifest(owner, &upload.id, FinishUploadOptions::default())
-                .await?;
-
-            // Finishing can be repeated, but only the request that published the upload is logged.
-            if !upload.is_finished {
-                block_in_place(|| self.log_publication(&account, &upload.id));
-            }
-            Ok::<_, ServiceError>(response)
-        });
+        let finishing = cresset_tasks::spawn(async move { self.publish_and_log(&account, owner, upload).await });
 
         // The outer error is a failure of the task, and the inner one a failure to publish.
         let response = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(to_http_error)?;
         Ok((UploadStatus { is_finished: true, ..upload }, Some(response)))
+    }
+
+    /// Publishes a complete upload. This can be repeated, but only the request that publishes it is logged.
+    async fn publish_and_log(
+        &self,
+        account: &Account,
+        owner: Uploader,
+        upload: UploadStatus,
+    ) -> Result<PublishResponse, ServiceError> {
+        let uploads = self.attachments.uploads();
+        let response = uploads.publish_or_queue_manifest(owner, &upload.id, FinishUploadOptions::default()).await?;
+        if !upload.is_finished {
+            block_in_place(|| self.log_publication(account, &upload.id));
+        }
+        Ok(response)
     }
 
     /// Records in the access log that `account` has published an attachment.

@@ -1,5 +1,7 @@
 //! Adding content: begin, append until all bytes are there, finish.
 
+mod manifest;
+mod publish;
 mod registry;
 mod request;
 mod session;
@@ -11,18 +13,17 @@ use axum::body::Bytes;
 use cresset_crypto::random_bytes;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::publish::submit::parse_intake_options;
-use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest};
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_interop::attachment::ContentKey;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_tasks::block_in_place;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use self::manifest::{encode_manifest, manifest_from_request};
 use self::registry::{UploadRegistry, UploadSecret, UploadSlot};
 pub use self::request::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 use self::session::{AppendBody, UploadBodyEnd, UploadSession};
@@ -117,50 +118,6 @@ impl UploadService {
         cresset_tasks::spawn(self.clone().receive_body(uploader, guard, offset, body))
             .await
             .map_err(ServiceError::internal)?
-    }
-
-    /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
-    pub async fn plan(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
-        self.with_locked_upload(uploader, id, move |uploads, guard| {
-            let (manifest, UploadSecret { key, upload }) = uploads.build_manifest(guard)?;
-            let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
-            uploads.context.publisher.plan_manifest(uploader.user(), &encode_manifest(&manifest, key), &query)
-        })
-        .await
-    }
-
-    /// Returns the manifest of any user's complete upload, to check a plan under approval. It contains the key: never serve it.
-    ///
-    /// `sha256` is the digest of the file that the approver reviewed.
-    pub async fn build_manifest_for_approval(
-        self: &Arc<Self>,
-        id: &ObjectUuid,
-        sha256: &str,
-    ) -> Result<Vec<u8>, ServiceError> {
-        let slot = block_in_place(|| self.register.get(id))?.ok_or_else(upload_not_found_error)?;
-        let session = slot.session.clone().lock_owned().await;
-        let uploads = self.clone();
-        let mut guard = UploadGuard { slot, session, interrupt: self.stop.child_token() };
-        let reading = cresset_tasks::spawn_blocking(move || uploads.build_manifest(&mut guard));
-        let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
-        if !manifest.sha256.eq_ignore_ascii_case(sha256) {
-            return Err(ServiceError::usage_error("the plan is for another file")
-                .with_hint("approve it with the file that was added"));
-        }
-        Ok(encode_manifest(&manifest, key))
-    }
-
-    /// Publishes the manifest of a complete upload, or queues it for delayed sending. Idempotent until the upload expires.
-    ///
-    /// If publishing is rejected, the upload is kept and can be finished later. After a restart during the upload, this rereads the
-    /// whole file. The work continues if the caller is dropped.
-    pub async fn publish_or_queue_manifest(
-        self: &Arc<Self>,
-        uploader: Uploader,
-        id: &ObjectUuid,
-        finish: FinishUploadOptions,
-    ) -> Result<PublishResponse, ServiceError> {
-        self.with_locked_upload(uploader, id, move |uploads, guard| uploads.publish(uploader, guard, &finish)).await
     }
 
     /// Deletes an unfinished upload with its key.
@@ -346,12 +303,8 @@ impl UploadService {
 
         // A finished upload accepts only an empty body.
         if before.is_finished {
-            return match interrupt.run_until_cancelled(body.next()).await {
-                // The three `Some`s mean: not interrupted, the body has another piece, and that piece could be
-                // read.
-                Some(Some(Some(piece))) if !piece.is_empty() => Err(AppendError::TooLong(before.size)),
-                _ => Ok(before),
-            };
+            let is_too_long = yields_more_bytes(&mut body, &interrupt).await;
+            return if is_too_long { Err(AppendError::TooLong(before.size)) } else { Ok(before) };
         }
 
         // Abandoned uploads are deleted after a while, and this one is still in use.
@@ -368,12 +321,7 @@ impl UploadService {
 
         // Receiving may have taken hours, so extend the expiry once more.
         self.extend_expiry(&guard.slot)?;
-        let after = self.read_status(&mut guard)?;
-        match end {
-            UploadBodyEnd::Complete => Ok(after),
-            UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(after.offset)),
-            UploadBodyEnd::TooLong => Err(AppendError::TooLong(after.size)),
-        }
+        convert_body_end(end, self.read_status(&mut guard)?)
     }
 
     fn extend_expiry(&self, slot: &UploadSlot) -> Result<(), AppendError> {
@@ -394,82 +342,20 @@ impl UploadService {
             self.context.directory.io_error(error)
         })
     }
+}
 
-    fn build_manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
-        let UploadStatus { id, size, offset, is_finished, .. } = self.read_status(guard)?;
-        if is_finished {
-            return Err(ServiceError::usage_error("the upload is finished"));
-        }
-        if offset < size {
-            return Err(ServiceError::usage_error(format!("the upload has {offset} of {size} bytes"))
-                .with_hint("send the rest first"));
-        }
-        let digests = self
-            .open_session(guard)?
-            .compute_digests(&self.stop)
-            .map_err(|error| self.context.directory.io_error(error))?;
-        let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
-        Ok((manifest_from_request(id, &secret.upload, digests)?, secret))
-    }
+/// Whether the next piece of `body` arrives before an interruption, can be read, and is not empty.
+async fn yields_more_bytes(body: &mut AppendBody, interrupt: &CancellationToken) -> bool {
+    let next = interrupt.run_until_cancelled(body.next()).await;
+    next.flatten().flatten().is_some_and(|piece| !piece.is_empty())
+}
 
-    /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.
-    ///
-    /// The manifest describes the file and carries its key. Other hubs receive it, and fetch the content separately.
-    fn publish(
-        &self,
-        uploader: Uploader,
-        guard: &mut UploadGuard,
-        options: &FinishUploadOptions,
-    ) -> Result<PublishResponse, ServiceError> {
-        // A repeated request gets the stored response.
-        if let Some(response) = guard.slot.entry().answer {
-            return Ok(response);
-        }
-
-        // If the client has stated the file's hash and the content differs, discard the upload and fail.
-        let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
-        self.verify_or_discard(&manifest, options.sha256.as_deref())?;
-
-        let publisher = &self.context.publisher;
-        let item = self.open_session(guard)?.item.clone();
-
-        // The publisher calls this just before it publishes. It moves the file into place, because a peer may
-        // request the content as soon as it has the manifest, and records an uploading account as the owner.
-        let prepare = || {
-            self.context.directory.mark_complete(&item)?;
-            if let Some(claim) = build_ownership_claim(uploader, manifest.id) {
-                publisher.claim_object(&claim)?;
-            }
-            Ok(())
-        };
-
-        // Publish now, or queue it if it has to wait. `plan` is a list of recipients that a person approved
-        // earlier.
-        let document = encode_manifest(&manifest, key);
-        let response = publisher.release_or_hold_manifest(
-            uploader.user(),
-            document,
-            &upload.query,
-            options.plan.as_deref(),
-            prepare,
-        )?;
-
-        // The key is now in the manifest, so destroy the upload's copies of it.
-        self.register.mark_finished(&guard.slot, response.clone())?;
-        *guard.session = None;
-        Ok(response)
-    }
-
-    /// Deletes the upload and fails if its content does not have the SHA-256 that the client expects.
-    fn verify_or_discard(&self, manifest: &Manifest, sha256: Option<&str>) -> Result<(), ServiceError> {
-        if sha256.is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
-            self.discard(&manifest.id)?;
-            let error = ServiceError::integrity_error(
-                "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
-            );
-            return Err(error.with_hint("the file may have changed during the upload; add it again"));
-        }
-        Ok(())
+/// Converts the way in which a body ended to the result of its append. `status` is from after the append.
+fn convert_body_end(end: UploadBodyEnd, status: UploadStatus) -> Result<UploadStatus, AppendError> {
+    match end {
+        UploadBodyEnd::Complete => Ok(status),
+        UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(status.offset)),
+        UploadBodyEnd::TooLong => Err(AppendError::TooLong(status.size)),
     }
 }
 
@@ -494,12 +380,6 @@ fn check_upload_limits(own: usize, total: usize) -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// An account's organisation becomes the owner of the attachment. An operator makes no claim.
-fn build_ownership_claim(uploader: Uploader, object: ObjectUuid) -> Option<OwnershipClaim<'static>> {
-    let Uploader::Account { organisation, .. } = uploader else { return None };
-    Some(OwnershipClaim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version: Some(ObjectVersion(1)) })
-}
-
 fn upload_not_found_error() -> ServiceError {
     ServiceError::not_found("the upload").with_hint("unfinished uploads expire after a day; add the file again")
 }
@@ -507,25 +387,4 @@ fn upload_not_found_error() -> ServiceError {
 fn new_id() -> Result<ObjectUuid, ServiceError> {
     let bytes = random_bytes().map_err(ServiceError::internal)?;
     Ok(ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()))
-}
-
-fn manifest_from_request(
-    id: ObjectUuid,
-    new: &NewUpload,
-    (sha256, root): (String, [u8; 32]),
-) -> Result<Manifest, ServiceError> {
-    let tlp = parse_intake_options(new.query.label.as_deref(), None)?.label.ok_or_else(|| {
-        ServiceError::usage_error("an attachment needs a label, because the hub does not inspect its content")
-            .with_hint("give one of clear, green, amber, amber+strict and red")
-    })?;
-    let manifest = Manifest { id, tlp, description: new.description.clone(), size: new.size, sha256, root };
-    manifest
-        .faults()
-        .into_result()
-        .map_err(|faults| ServiceError::usage_error(format!("invalid attachment: {faults}")))?;
-    Ok(manifest)
-}
-
-fn encode_manifest(manifest: &Manifest, key: [u8; 32]) -> Vec<u8> {
-    manifest.document(&ContentKey(key)).to_string().into_bytes()
 }

@@ -140,14 +140,9 @@ impl UploadSession {
         let mut buffer = chunks::allocate_buffer();
 
         let end = loop {
-            // From the outside in, the layers of `next` say: not cancelled, not timed out, not at the end, and
-            // readable.
-            let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
-            let piece = match next {
-                Some(Ok(Some(Some(piece)))) => piece,
-                Some(Ok(None)) => break UploadBodyEnd::Complete,
-                // The append was cancelled, the client fell silent, or the body failed.
-                _ => break UploadBodyEnd::Interrupted,
+            let piece = match read_next_piece(&mut body, interrupt).await {
+                Ok(piece) => piece,
+                Err(end) => break end,
             };
 
             // The client is sending more than the file size that it announced.
@@ -228,6 +223,17 @@ impl UploadSession {
         }
         Ok(hash)
     }
+}
+
+/// Returns the next piece of `body`, or else how the body has ended.
+async fn read_next_piece(body: &mut AppendBody, interrupt: &CancellationToken) -> Result<Bytes, UploadBodyEnd> {
+    let Some(Ok(next)) = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await else {
+        // The append was cancelled, or the client fell silent.
+        return Err(UploadBodyEnd::Interrupted);
+    };
+
+    let piece_if_readable = next.ok_or(UploadBodyEnd::Complete)?;
+    piece_if_readable.ok_or(UploadBodyEnd::Interrupted)
 }
 
 /// Hashes one chunk while earlier ones are encrypted and written, and the next one arrives.

@@ -1,0 +1,149 @@
+//! Plans and publishes the release of a complete upload.
+
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::OwnershipClaim;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishResponse;
+use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_tasks::block_in_place;
+
+use super::manifest::{encode_manifest, manifest_from_request};
+use super::registry::UploadSecret;
+use super::request::{FinishUploadOptions, UploadStatus, Uploader};
+use super::{UploadGuard, UploadService, upload_not_found_error};
+use crate::directory::FileEntry;
+
+impl UploadService {
+    /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
+    pub async fn plan(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
+        self.with_locked_upload(uploader, id, move |uploads, guard| {
+            let (manifest, UploadSecret { key, upload }) = uploads.build_manifest(guard)?;
+            let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
+            uploads.context.publisher.plan_manifest(uploader.user(), &encode_manifest(&manifest, key), &query)
+        })
+        .await
+    }
+
+    /// Returns the manifest of any user's complete upload, to check a plan under approval. It contains the key: never serve it.
+    ///
+    /// `sha256` is the digest of the file that the approver reviewed.
+    pub async fn build_manifest_for_approval(
+        self: &Arc<Self>,
+        id: &ObjectUuid,
+        sha256: &str,
+    ) -> Result<Vec<u8>, ServiceError> {
+        let slot = block_in_place(|| self.register.get(id))?.ok_or_else(upload_not_found_error)?;
+        let session = slot.session.clone().lock_owned().await;
+        let uploads = self.clone();
+        let mut guard = UploadGuard { slot, session, interrupt: self.stop.child_token() };
+        let reading = cresset_tasks::spawn_blocking(move || uploads.build_manifest(&mut guard));
+        let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
+        if !manifest.sha256.eq_ignore_ascii_case(sha256) {
+            return Err(ServiceError::usage_error("the plan is for another file")
+                .with_hint("approve it with the file that was added"));
+        }
+        Ok(encode_manifest(&manifest, key))
+    }
+
+    /// Publishes the manifest of a complete upload, or queues it for delayed sending. Idempotent until the upload expires.
+    ///
+    /// If publishing is rejected, the upload is kept and can be finished later. After a restart during the upload, this rereads the
+    /// whole file. The work continues if the caller is dropped.
+    pub async fn publish_or_queue_manifest(
+        self: &Arc<Self>,
+        uploader: Uploader,
+        id: &ObjectUuid,
+        finish: FinishUploadOptions,
+    ) -> Result<PublishResponse, ServiceError> {
+        self.with_locked_upload(uploader, id, move |uploads, guard| uploads.publish(uploader, guard, &finish)).await
+    }
+
+    fn build_manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
+        let UploadStatus { id, size, offset, is_finished, .. } = self.read_status(guard)?;
+        if is_finished {
+            return Err(ServiceError::usage_error("the upload is finished"));
+        }
+        if offset < size {
+            return Err(ServiceError::usage_error(format!("the upload has {offset} of {size} bytes"))
+                .with_hint("send the rest first"));
+        }
+        let digests = self
+            .open_session(guard)?
+            .compute_digests(&self.stop)
+            .map_err(|error| self.context.directory.io_error(error))?;
+        let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
+        Ok((manifest_from_request(id, &secret.upload, digests)?, secret))
+    }
+
+    /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.
+    ///
+    /// The manifest describes the file and carries its key. Other hubs receive it, and fetch the content separately.
+    fn publish(
+        &self,
+        uploader: Uploader,
+        guard: &mut UploadGuard,
+        options: &FinishUploadOptions,
+    ) -> Result<PublishResponse, ServiceError> {
+        // A repeated request gets the stored response.
+        if let Some(response) = guard.slot.entry().answer {
+            return Ok(response);
+        }
+
+        // If the client has stated the file's hash and the content differs, discard the upload and fail.
+        let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
+        self.verify_or_discard(&manifest, options.sha256.as_deref())?;
+
+        let publisher = &self.context.publisher;
+        let item = self.open_session(guard)?.item.clone();
+
+        // The publisher calls this just before it publishes.
+        let prepare = || self.complete_file_and_claim_ownership(&item, uploader);
+
+        // Publish now, or queue it if it has to wait. `plan` is a list of recipients that a person approved
+        // earlier.
+        let document = encode_manifest(&manifest, key);
+        let response = publisher.release_or_hold_manifest(
+            uploader.user(),
+            document,
+            &upload.query,
+            options.plan.as_deref(),
+            prepare,
+        )?;
+
+        // The key is now in the manifest, so destroy the upload's copies of it.
+        self.register.mark_finished(&guard.slot, response.clone())?;
+        *guard.session = None;
+        Ok(response)
+    }
+
+    /// Moves the file into place, because a peer may request the content as soon as it has the manifest, and records
+    /// an uploading account's organisation as the owner.
+    fn complete_file_and_claim_ownership(&self, item: &FileEntry, uploader: Uploader) -> Result<(), ServiceError> {
+        self.context.directory.mark_complete(item)?;
+        if let Some(claim) = build_ownership_claim(uploader, item.id) {
+            self.context.publisher.claim_object(&claim)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the upload and fails if its content does not have the SHA-256 that the client expects.
+    fn verify_or_discard(&self, manifest: &Manifest, sha256: Option<&str>) -> Result<(), ServiceError> {
+        if sha256.is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
+            self.discard(&manifest.id)?;
+            let error = ServiceError::integrity_error(
+                "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
+            );
+            return Err(error.with_hint("the file may have changed during the upload; add it again"));
+        }
+        Ok(())
+    }
+}
+
+/// An account's organisation becomes the owner of the attachment. An operator makes no claim.
+fn build_ownership_claim(uploader: Uploader, object: ObjectUuid) -> Option<OwnershipClaim<'static>> {
+    let Uploader::Account { organisation, .. } = uploader else { return None };
+    Some(OwnershipClaim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version: Some(ObjectVersion(1)) })
+}
