@@ -114,7 +114,7 @@ impl Bursts {
     }
 
     /// A sentence that explains why no bursts were found.
-    pub fn absence(&self) -> String {
+    pub fn explain_empty_result(&self) -> String {
         if self.judged_weeks > 0 {
             return "No sector, source or format had unusually many objects.".to_owned();
         }
@@ -126,11 +126,11 @@ impl Bursts {
 impl Burst {
     /// Its name in the draft, such as `burst:energy-sector-2027-03-01`.
     pub(crate) fn entry_id(&self) -> String {
-        format!("burst:{}-{}", self.subject().to_lowercase().replace(' ', "-"), self.week_ending)
+        format!("burst:{}-{}", self.format_label().to_lowercase().replace(' ', "-"), self.week_ending)
     }
 
     /// The burst's display label, such as `Energy sector`, `From Estonia` or `STIX objects`.
-    pub fn subject(&self) -> String {
+    pub fn format_label(&self) -> String {
         match self.series {
             BurstDimension::Sector => format!("{} sector", self.name),
             BurstDimension::Source => format!("From {}", self.name),

@@ -3,7 +3,6 @@
 //! Hashes are compared first. Only the objects of the leading entries are opened, which gives the text and confirms the match.
 
 use std::cell::RefCell;
-use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -16,46 +15,20 @@ use cresset_interop::topic::{Topic, topics};
 use cresset_ui::text;
 
 use crate::activity::CountedObject;
-use crate::activity::term::{ActivityTermKey, TermKeyKind, hash};
+use crate::activity::term::{ActivityTermKey, TermKeyKind};
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::exploited;
 use crate::inputs::{AudienceFilteredObject, ReportObjectReader, ReportPart};
 use crate::model::{Campaign, Occurrences, TruncatedList, ValueOverlap, Vulnerability};
+use crate::ranking::{CandidateRanking, CorrelationCandidate, TopicMentions, countries_of, rank_topics};
 use crate::selection::ActivitySelection;
 
 const LISTED_MAX: usize = 10;
 const VULNERABILITIES_MAX: usize = 20;
 /// Maximum number of example objects and values per entry.
 const EXAMPLES_MAX: usize = 3;
-/// Maximum candidates kept per kind. Far more than are listed, because a candidate is dropped if it is benign or has one source.
-const CANDIDATES_MAX: usize = 500;
 /// The objects of an entry whose sources are compared.
 const SOURCES_MAX: usize = 64;
-
-/// More countries first, then more objects; then a hash, so that the order is total.
-type Rank = (Reverse<usize>, Reverse<usize>, u64);
-
-/// A set of objects (by snapshot index), with the keys of the values in exactly those objects, or of the names of one topic.
-struct CorrelationCandidate {
-    /// Its id as an entry.
-    id: String,
-    objects: Vec<u32>,
-    keys: Vec<ActivityTermKey>,
-}
-
-/// The keys of a topic's names, and the objects (by snapshot index) that mention any of them.
-#[derive(Default)]
-struct TopicMentions {
-    keys: Vec<ActivityTermKey>,
-    objects: Vec<u32>,
-}
-
-#[derive(Default)]
-struct CandidateRanking {
-    leading: BTreeMap<Rank, CorrelationCandidate>,
-    /// The identity hash of every candidate, including those not kept.
-    all: HashSet<u64>,
-}
 
 pub(crate) struct PeriodCorrelation<'a> {
     opener: &'a ReportObjectReader<'a>,
@@ -65,67 +38,6 @@ pub(crate) struct PeriodCorrelation<'a> {
     exploited: CandidateRanking,
     /// By the hash of the object's UUID. `None` for one that is anonymous or no longer visible.
     sources: RefCell<HashMap<u64, Option<ObjectSource>>>,
-}
-
-impl CandidateRanking {
-    /// Ranks a vulnerability that `objects` mention, if it is known to be exploited.
-    fn add_if_exploited(&mut self, opener: &ReportObjectReader<'_>, key: ActivityTermKey, objects: &[u32]) {
-        if opener.find_exploited(key).is_some() {
-            // The inverted key ranks the newer CVE first in a tie.
-            let countries = countries_of(opener, objects).len();
-            self.add(countries, !key.0, || key.to_cve_id(), &[key], objects);
-        }
-    }
-
-    /// Ranks a value that `objects` mention, if they come from several countries.
-    fn add_if_cross_border(&mut self, opener: &ReportObjectReader<'_>, key: ActivityTermKey, objects: &[u32]) {
-        let Some(countries) = count_countries_if_several(opener, objects) else { return };
-        let identity = hash_object_ids(opener, objects);
-        self.add(countries, identity, || format!("values:{identity:x}"), &[key], objects);
-    }
-
-    fn add(
-        &mut self,
-        countries: usize,
-        identity: u64,
-        id: impl FnOnce() -> String,
-        keys: &[ActivityTermKey],
-        objects: &[u32],
-    ) {
-        self.all.insert(identity);
-        let rank = (Reverse(countries), Reverse(objects.len()), identity);
-        if self.leading.len() >= CANDIDATES_MAX && self.leading.last_key_value().is_some_and(|(last, _)| *last < rank) {
-            return;
-        }
-        let candidate = || CorrelationCandidate { id: id(), objects: objects.to_vec(), keys: Vec::new() };
-        self.leading.entry(rank).or_insert_with(candidate).keys.extend(keys);
-        if self.leading.len() > CANDIDATES_MAX {
-            self.leading.pop_last();
-        }
-    }
-
-    /// Returns the first `limit` entries that `confirm` accepts, and those that the draft has. More sources come first. The total
-    /// includes unexamined candidates.
-    fn build_section<T>(
-        &self,
-        entries: &mut EntryCollector<'_>,
-        limit: usize,
-        spread: fn(&T) -> &Occurrences,
-        mut confirm: impl FnMut(&mut EntryCollector<'_>, &CorrelationCandidate) -> Result<Option<T>, ServiceError>,
-    ) -> Result<TruncatedList<T>, ServiceError> {
-        let mut section = TruncatedList { entries: Vec::new(), total: self.all.len() };
-        for candidate in self.leading.values() {
-            if section.entries.len() >= limit && entries.opener.draft.find_choice(&candidate.id).is_none() {
-                continue;
-            }
-            match confirm(entries, candidate)? {
-                Some(entry) => section.entries.push(entry),
-                None => section.total = section.total.saturating_sub(1),
-            }
-        }
-        section.entries.sort_by_key(|entry| Reverse(spread(entry).independent_sources));
-        Ok(section)
-    }
 }
 
 impl<'a> PeriodCorrelation<'a> {
@@ -390,36 +302,6 @@ fn build_overlap_entry(candidate: &CorrelationCandidate, spread: &Occurrences, v
     }
 }
 
-/// Ranks the topics that objects from several countries mention.
-fn rank_topics(
-    opener: &ReportObjectReader<'_>,
-    mentions_by_topic: BTreeMap<ActivityTermKey, TopicMentions>,
-) -> CandidateRanking {
-    let mut ranking = CandidateRanking::default();
-    for (topic, TopicMentions { keys, mut objects }) in mentions_by_topic {
-        objects.sort_unstable();
-        objects.dedup();
-        if let Some(countries) = count_countries_if_several(opener, &objects) {
-            ranking.add(countries, topic.0, || format!("topic:{:x}", topic.0), &keys, &objects);
-        }
-    }
-    ranking
-}
-
-fn count_countries_if_several(opener: &ReportObjectReader<'_>, objects: &[u32]) -> Option<usize> {
-    if objects.len() < 2 {
-        return None;
-    }
-    let countries = countries_of(opener, objects).len();
-    (countries > 1).then_some(countries)
-}
-
-/// Identifies a set of objects. Their indices would not do, as they depend on objects that the audience may not see.
-fn hash_object_ids(opener: &ReportObjectReader<'_>, objects: &[u32]) -> u64 {
-    let ids = objects.iter().filter_map(|index| Some(opener.snapshot.live.get(*index as usize)?.id));
-    hash(&Vec::from_iter(ids))
-}
-
 /// Returns the object's values that have one of `keys` and are not benign, each with its key.
 fn find_non_benign_values(
     object: &AudienceFilteredObject<'_>,
@@ -451,13 +333,4 @@ fn admit_with_examples(
 
     let examples = examples.iter().map(|opened| entries.tracker.record_citation(ReportPart::Period, opened)).collect();
     Ok(Some(Occurrences { examples, ..spread }))
-}
-
-fn countries_of<'a>(opener: &ReportObjectReader<'a>, objects: &[u32]) -> BTreeSet<&'a str> {
-    let ReportObjectReader { snapshot, countries, .. } = *opener;
-    let mut classes =
-        Vec::from_iter(objects.iter().filter_map(|object| Some(snapshot.live.get(*object as usize)?.class)));
-    // Objects that arrive together mostly have one class.
-    classes.dedup();
-    classes.into_iter().filter_map(|class| countries.get(snapshot.classes.get(class)?.source.hub)).collect()
 }

@@ -49,8 +49,8 @@ pub(crate) fn list_warnings(
 }
 
 /// Adds the alert in `opened` to the warnings section of the situation report, or only counts it if the section is
-/// full. An alert that is only counted still raises the report's sharing label. Does nothing if the object is no
-/// alert.
+/// full. An alert that is only counted still raises the report's sharing label. Does nothing if the object is not
+/// an alert.
 fn add_warning(
     entries: &mut EntryCollector<'_>,
     section: &mut TruncatedList<ReportedAlert>,
@@ -99,7 +99,7 @@ fn describe_alert(alert: &Alert, mut object: CitedObject, stored_at: u64) -> Rep
 
 fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTreeSet<ObjectUuid>) -> NewEntry {
     let ReportedAlert { object, severity, day, .. } = warning;
-    let mut detail = format!("Open warning of {severity} severity · {}, {day}", object.source());
+    let mut detail = format!("Open warning of {severity} severity · {}, {day}", object.source_country_name());
     let mut scope = String::new();
     let affected = warning.format_affected();
     if !affected.is_empty() {
@@ -256,7 +256,7 @@ fn build_object_entry(development: &Development, sectors: Sectors, concerned: BT
         id: development.object.uuid.clone(),
         kind: EntryKind::Report,
         headline: title.clone(),
-        detail: development.detail(),
+        detail: development.format_detail(),
         action,
         sectors,
         concerned,

@@ -67,7 +67,7 @@ impl Report {
             })
         };
 
-        let mut attributes = vec![attribute("text", "Other", &self.summary().join(" "))];
+        let mut attributes = vec![attribute("text", "Other", &self.summarise_in_sentences().join(" "))];
         let exploited = self.vulnerabilities.iter().flat_map(|section| &section.entries);
         attributes.extend(exploited.map(|entry| attribute("vulnerability", "External analysis", &entry.id)));
         attributes
@@ -102,7 +102,12 @@ impl Report {
             self.actions.iter().map(|action| escape_markdown(action)).collect(),
             "",
         );
-        write_list(out, "In brief", self.summary().iter().map(|sentence| escape_markdown(sentence)).collect(), "");
+        write_list(
+            out,
+            "In brief",
+            self.summarise_in_sentences().iter().map(|sentence| escape_markdown(sentence)).collect(),
+            "",
+        );
 
         if !self.suggests_key_points {
             write_section(out, "Assessment", &self.assessment);
@@ -132,7 +137,7 @@ impl Report {
         write_list(out, "Pinned objects", pinned.collect(), "");
 
         let bursts = self.bursts.found.iter().map(|burst| self.format_burst(burst));
-        write_list(out, "Bursts", bursts.collect(), &self.bursts.absence());
+        write_list(out, "Bursts", bursts.collect(), &self.bursts.explain_empty_result());
     }
 
     /// Writes the campaigns, common values and exploited vulnerabilities.
@@ -206,9 +211,9 @@ impl Report {
         write_list(out, "Countries", self.sources.iter().map(format_count_row).collect(), "None.");
 
         let withdrawals = self.withdrawals.iter().map(|withdrawal| {
-            format!("{}, {}: {}", withdrawal.day, withdrawal.object.source(), withdrawal.object.uuid)
+            format!("{}, {}: {}", withdrawal.day, withdrawal.object.source_country_name(), withdrawal.object.uuid)
         });
-        write_list(out, "Withdrawals", append_omitted_count(withdrawals, self.unlisted_withdrawals()), "None.");
+        write_list(out, "Withdrawals", append_omitted_count(withdrawals, self.count_unlisted_withdrawals()), "None.");
     }
 
     fn format_warning(&self, warning: &ReportedAlert) -> String {
@@ -221,12 +226,17 @@ impl Report {
     fn format_burst(&self, burst: &Burst) -> String {
         let count = text::number(burst.objects.count);
         let comment = self.format_comment_on(&burst.entry_id());
-        format!("{}: {count} in the week to {}, usually {}{comment}", burst.subject(), burst.week_ending, burst.usual)
+        format!(
+            "{}: {count} in the week to {}, usually {}{comment}",
+            burst.format_label(),
+            burst.week_ending,
+            burst.usual
+        )
     }
 
     /// The comment on an entry as a nested item, unless the key points have it.
     fn format_comment_on(&self, id: &str) -> String {
-        format_comment(self.comment_in_section(id))
+        format_comment(self.find_comment_unless_key_point(id))
     }
 }
 
@@ -269,12 +279,12 @@ fn append_omitted_count(lines: impl Iterator<Item = String>, rest: usize) -> Vec
 }
 
 fn format_count_row(row: &CountRow) -> String {
-    let change = row.trend().map(|change| format!(" ({change})"));
+    let change = row.format_percent_change().map(|change| format!(" ({change})"));
     format!("{}: {}{}", row.name, text::counted(row.figure.count, "object"), change.unwrap_or_default())
 }
 
 fn format_citation(object: &CitedObject) -> String {
-    format!("{} ({}, {})", escape_markdown(&object.title), object.source(), object.uuid)
+    format!("{} ({}, {})", escape_markdown(&object.title), object.source_country_name(), object.uuid)
 }
 
 fn format_occurrences(spread: &Occurrences) -> String {

@@ -76,7 +76,7 @@ impl ReportSections {
     /// The key points that leave room on the first page for who is affected and what to do, and the others.
     fn split_key_points(&self) -> (&[KeyPoint], &[KeyPoint]) {
         let sectors = &self.report.affected.sectors;
-        let comments = sectors.iter().filter_map(|sector| self.report.comment_in_section(&sector.entry));
+        let comments = sectors.iter().filter_map(|sector| self.report.find_comment_unless_key_point(&sector.entry));
         let actions = self.split_actions().0.iter().map(String::as_str);
         let taken = 3 + sectors.len().div_ceil(2) + comments.chain(actions).map(count_printed_lines).sum::<usize>();
         split_to_fit(&self.report.key_points, FIRST_PAGE_LINES.saturating_sub(taken), |point| {
@@ -94,7 +94,7 @@ impl ReportSections {
     }
 
     /// The buttons of a key point, each with its label, name and value.
-    fn key_point_buttons(&self, point: &KeyPoint) -> Vec<(&'static str, &'static str, String)> {
+    fn build_key_point_buttons(&self, point: &KeyPoint) -> Vec<(&'static str, &'static str, String)> {
         if !self.is_editable {
             return Vec::new();
         }
@@ -151,7 +151,7 @@ impl ReportSections {
     }
 
     /// The left edge, the width and the height of each day's column, in percent.
-    fn daily_chart_columns(&self) -> Vec<(&CountRow, String, String, String)> {
+    fn lay_out_daily_chart(&self) -> Vec<(&CountRow, String, String, String)> {
         let daily = &self.report.daily;
         let width = 100.0 / self.report.daily.len().max(1) as f64;
         let left = |number: usize| format!("{:.2}%", width * (number as f64 + 0.12));

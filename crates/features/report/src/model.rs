@@ -259,7 +259,7 @@ impl Report {
     }
 
     /// The comment on an entry, unless the key points have it.
-    pub(crate) fn comment_in_section(&self, id: &str) -> Option<&str> {
+    pub(crate) fn find_comment_unless_key_point(&self, id: &str) -> Option<&str> {
         let is_key_point = self.key_points.iter().any(|point| point.entry.as_deref() == Some(id));
         if is_key_point {
             return None;
@@ -267,7 +267,7 @@ impl Report {
         self.find_entry(id)?.comment.as_deref()
     }
 
-    pub(crate) fn unlisted_withdrawals(&self) -> usize {
+    pub(crate) fn count_unlisted_withdrawals(&self) -> usize {
         (self.withdrawn.count as usize).saturating_sub(self.withdrawals.len())
     }
 }
@@ -286,7 +286,7 @@ impl<T> TruncatedList<T> {
 
 impl CitedObject {
     /// The name of the sharing hub's country.
-    pub fn source(&self) -> String {
+    pub fn source_country_name(&self) -> String {
         text::source(self.country.as_deref())
     }
 }
@@ -301,9 +301,13 @@ impl ReportedAlert {
 
 impl Development {
     /// Who shared it and when, and what it names.
-    pub fn detail(&self) -> String {
-        let origin =
-            format!("{}, {}{}", self.object.source(), if self.is_undated { "received " } else { "" }, self.day);
+    pub fn format_detail(&self) -> String {
+        let origin = format!(
+            "{}, {}{}",
+            self.object.source_country_name(),
+            if self.is_undated { "received " } else { "" },
+            self.day
+        );
         let parts = [origin, self.subjects.join(", "), self.sectors.join(", ")];
         Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(" · ")
     }

@@ -94,38 +94,48 @@ impl GatewayData for ReportService {
 
 fn router() -> OpenApiRouter<Arc<ReportService>> {
     OpenApiRouter::new()
-        .routes(routes!(as_json))
-        .routes(routes!(as_html))
-        .routes(routes!(objects))
+        .routes(routes!(serve_report_json))
+        .routes(routes!(serve_report_html))
+        .routes(routes!(list_report_objects))
         .routes(routes!(read_draft, change_draft))
 }
 
 /// The situation report, on what the account may see.
 ///
 /// Returns 503 until the hub has finished its first count. Retry later.
-#[utoipa::path(method(get, post), path = "/report", tag = "Report", request_body = ReportRequest,
+#[utoipa::path(method(get, post), path = "/report", operation_id = "as_json", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
 )]
-async fn as_json(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>, body: Body) -> Reply {
+async fn serve_report_json(
+    State(reports): Service,
+    caller: Caller,
+    query: ExtractedQuery<ReportRequest>,
+    body: Body,
+) -> Reply {
     Ok(Json(build_requested_report(&reports, &caller, query, body).await?).into_response())
 }
 
 /// The situation report as one printable file.
-#[utoipa::path(method(get, post), path = "/report.html", tag = "Report", request_body = ReportRequest,
+#[utoipa::path(method(get, post), path = "/report.html", operation_id = "as_html", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "A self-contained HTML file.", body = String, content_type = "text/html"))
 )]
-async fn as_html(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>, body: Body) -> Reply {
+async fn serve_report_html(
+    State(reports): Service,
+    caller: Caller,
+    query: ExtractedQuery<ReportRequest>,
+    body: Body,
+) -> Reply {
     Ok(Html(build_requested_report(&reports, &caller, query, body).await?.render_html()?).into_response())
 }
 
 /// The objects behind a figure of the report.
 ///
 /// Send the figure's `query` as the query string.
-#[utoipa::path(get, path = "/report/objects", tag = "Report",
+#[utoipa::path(get, path = "/report/objects", operation_id = "objects", tag = "Report",
     params(("page" = Option<u64>, Query, description = "The page number, starting at 1. A page has 50 objects, newest first.")),
     responses((status = 200, description = "`total`, `pages` and `objects`.", body = Object))
 )]
-async fn objects(
+async fn list_report_objects(
     State(reports): Service,
     caller: Caller,
     RawQuery(query): RawQuery,

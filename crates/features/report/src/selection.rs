@@ -189,25 +189,13 @@ impl ActivitySelection {
 
     /// Describes the time range, for display.
     pub fn describe_period(&self) -> String {
-        let days = |span: &Range<u64>| {
-            let first = text::format_day_number(span.start / SECONDS_PER_DAY);
-            let last = text::format_day_number(span.end.saturating_sub(1) / SECONDS_PER_DAY);
-            match span.end {
-                u64::MAX => format!("since {first}"),
-                _ if first == last => first,
-                _ => format!("{first} to {last}"),
-            }
-        };
         if self.reported == ALWAYS {
-            text::sentence(days(&self.span))
+            text::sentence(format_day_range(&self.span))
         } else if self.reported.start == 0 {
-            format!(
-                "Received {}, and reported before {}",
-                days(&self.span),
-                text::format_day_number(self.reported.end / SECONDS_PER_DAY)
-            )
+            let reported_before = text::format_day_number(self.reported.end / SECONDS_PER_DAY);
+            format!("Received {}, and reported before {}", format_day_range(&self.span), reported_before)
         } else {
-            format!("Reported {}", days(&self.reported))
+            format!("Reported {}", format_day_range(&self.reported))
         }
     }
 
@@ -301,12 +289,7 @@ impl ActivitySelection {
             false => (&snapshot.live, snapshot.range_arrived_in(&self.span)),
         };
 
-        let indexed: Option<Vec<_>> = self.terms.iter().map(|key| snapshot.postings.get(*key)).collect();
-        if let Some(indexed) = indexed.filter(|indexed| !self.is_withdrawn && !indexed.is_empty()) {
-            let holders = indexed
-                .into_iter()
-                .flat_map(|postings| snapshot.find_mentioning_objects(postings, &places, self.audience, now));
-            let holders = BTreeSet::from_iter(holders);
+        if let Some(holders) = self.look_up_terms_in_index(snapshot, &places, now) {
             return Box::new(holders.into_iter().rev().filter_map(|object| entries.get(object as usize)));
         }
 
@@ -314,6 +297,35 @@ impl ActivitySelection {
             self.terms.is_empty() || entry.stats.visible_keys(self.audience, now).any(|key| self.terms.contains(&key))
         };
         Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
+    }
+
+    /// Returns the live objects within `places` that have one of the terms, or `None` if the index cannot tell.
+    fn look_up_terms_in_index(
+        &self,
+        snapshot: &ActivitySnapshot,
+        places: &Range<usize>,
+        now: u64,
+    ) -> Option<BTreeSet<u32>> {
+        if self.is_withdrawn || self.terms.is_empty() {
+            return None;
+        }
+
+        let indexed: Vec<_> = self.terms.iter().map(|key| snapshot.postings.get(*key)).collect::<Option<_>>()?;
+        let holders = indexed
+            .into_iter()
+            .flat_map(|postings| snapshot.find_mentioning_objects(postings, places, self.audience, now));
+        Some(holders.collect())
+    }
+}
+
+/// Formats the days that a range of POSIX seconds covers.
+fn format_day_range(span: &Range<u64>) -> String {
+    let first = text::format_day_number(span.start / SECONDS_PER_DAY);
+    let last = text::format_day_number(span.end.saturating_sub(1) / SECONDS_PER_DAY);
+    match span.end {
+        u64::MAX => format!("since {first}"),
+        _ if first == last => first,
+        _ => format!("{first} to {last}"),
     }
 }
 

@@ -10,7 +10,7 @@ const COMPARED_MIN: u64 = 5;
 impl Report {
     /// Summarises the situation report in a few English sentences. There is always one on the objects shared and
     /// one on the warnings. The others appear only if a sector, a week or a campaign stands out.
-    pub fn summary(&self) -> Vec<String> {
+    pub fn summarise_in_sentences(&self) -> Vec<String> {
         let mut sentences = vec![self.summarise_objects()];
 
         // These arrived in the period, but are dated before it.
@@ -19,26 +19,32 @@ impl Report {
         }
         sentences.push(self.summarise_warnings());
 
-        if let Some(sector) = self.leading_sector() {
-            let objects = text::counted(sector.figure.count, "object");
-            sentences.push(format!("The sector named most often is {}, in {objects}.", sector.name));
-        }
-
-        // A burst is a week with far more objects than usual. The newest and largest is first.
-        if let Some(burst) = self.bursts.found.first() {
-            let subject = burst.subject();
-            let count = text::number(burst.objects.count);
-            sentences.push(format!("A burst stands out. {subject}: {count} in a week, usually {}.", burst.usual));
-        }
-
-        // A campaign is a topic, such as a threat actor, that several countries report.
-        if let Some(campaign) = self.campaigns.entries.first() {
-            let countries = campaign.spread.countries.len();
-            let sources = campaign.spread.independent_sources;
-            sentences.push(format!("{sources} independent sources in {countries} countries report {}.", campaign.name));
-        }
-
+        sentences.extend(self.summarise_top_sector());
+        sentences.extend(self.summarise_top_burst());
+        sentences.extend(self.summarise_top_campaign());
         sentences
+    }
+
+    fn summarise_top_sector(&self) -> Option<String> {
+        let sector = self.leading_sector()?;
+        let objects = text::counted(sector.figure.count, "object");
+        Some(format!("The sector named most often is {}, in {objects}.", sector.name))
+    }
+
+    /// Describes the newest and largest burst, a week with far more objects than usual.
+    fn summarise_top_burst(&self) -> Option<String> {
+        let burst = self.bursts.found.first()?;
+        let subject = burst.format_label();
+        let count = text::number(burst.objects.count);
+        Some(format!("A burst stands out. {subject}: {count} in a week, usually {}.", burst.usual))
+    }
+
+    /// Describes the first campaign: a topic, such as a threat actor, that several countries report.
+    fn summarise_top_campaign(&self) -> Option<String> {
+        let campaign = self.campaigns.entries.first()?;
+        let countries = campaign.spread.countries.len();
+        let sources = campaign.spread.independent_sources;
+        Some(format!("{sources} independent sources in {countries} countries report {}.", campaign.name))
     }
 
     fn summarise_objects(&self) -> String {
@@ -47,7 +53,7 @@ impl Report {
             return "No object that this report may draw on was reported in the period.".to_owned();
         }
 
-        let comparison = match self.objects.trend() {
+        let comparison = match self.objects.format_percent_change() {
             Some(change) => format!(" ({change} compared with the previous {})", text::counted(self.days, "day")),
             None => String::new(),
         };
@@ -74,13 +80,13 @@ impl Report {
 
 impl CountRow {
     /// The change from the preceding period, such as `+12%`, if that had enough objects.
-    pub fn trend(&self) -> Option<String> {
+    pub fn format_percent_change(&self) -> Option<String> {
         self.before.filter(|before| *before >= COMPARED_MIN).map(|before| text::change(self.figure.count, before))
     }
 
-    /// [`Self::trend`], or a dash.
+    /// [`Self::format_percent_change`], or a dash.
     pub fn format_trend(&self) -> String {
-        self.trend().unwrap_or_else(|| "–".to_owned())
+        self.format_percent_change().unwrap_or_else(|| "–".to_owned())
     }
 }
 

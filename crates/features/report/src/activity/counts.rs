@@ -29,9 +29,9 @@ pub struct ActivitySnapshot {
     pub(crate) live: Vec<CountedObject>,
     /// The withdrawn objects, in order of withdrawal.
     pub(crate) withdrawn: Vec<CountedObject>,
-    /// One object per [class](ObjectStats::class) of equal hub, format and labels. Queries check only these, which is faster.
+    /// One object per [class](ObjectStats::class_key) of equal hub, format and labels. Queries check only these, which is faster.
     pub(crate) classes: Vec<Arc<ObjectStats>>,
-    /// The number of live objects per [pair of days](days_of) and class.
+    /// The number of live objects per [pair of days](report_and_arrival_days) and class.
     sizes: BTreeMap<((u64, u64), usize), u64>,
     pub(crate) postings: Postings,
     pub(super) checkpoint: ReadCheckpoint,
@@ -87,35 +87,14 @@ impl ActivitySnapshot {
         // Work out how much each hub has shared, which needs the objects in arrival order.
         let participation = Participation::compute(&objects, sampling, at.0 / SECONDS_PER_DAY);
 
-        let mut class_numbers = BTreeMap::new();
-        let mut classes = Vec::new();
-        let mut sizes = BTreeMap::new();
-        let mut term_count = 0;
-        let mut live = Vec::with_capacity(objects.len());
-        let mut withdrawn = Vec::new();
-        for stats in &objects {
-            // Objects of one class pass the same filters, so the first one stands for all of them.
-            let class = *class_numbers.entry(stats.class_key()).or_insert_with(|| {
-                classes.push(stats.clone());
-                classes.len() - 1
-            });
-
-            // Withdrawn objects are listed separately, and are not counted.
-            let entry = CountedObject { stats: stats.clone(), class, id: hash(&stats.uuid), reported: stats.reported };
-            if stats.withdrawn.is_some() {
-                withdrawn.push(entry);
-                continue;
-            }
-
-            // Count the objects of each class by the days on which they were reported and arrived.
-            let days = report_and_arrival_days(stats.reported, stats.time);
-            *sizes.entry((days, class)).or_default() += 1;
-            term_count += stats.terms.len();
-            live.push(entry);
-        }
+        // Withdrawn objects are listed separately, and are not counted.
+        let (classes, mut live) = assign_classes(&objects);
+        let mut withdrawn = Vec::from_iter(live.extract_if(.., |entry| entry.stats.withdrawn.is_some()));
         withdrawn.sort_by_key(|entry| entry.stats.withdrawn);
+        let sizes = count_by_days_and_class(&live);
 
         // Build the inverted index, from each term to the objects that mention it.
+        let term_count = live.iter().map(|entry| entry.stats.terms.len()).sum();
         let hub_of = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
         let postings = Postings::build(live.iter().map(|entry| &entry.stats), term_count, hub_of);
         Self { at, participation, live, withdrawn, classes, sizes, postings, checkpoint }
@@ -193,6 +172,33 @@ impl HubCountries {
     pub fn get(&self, hub: Option<HubId>) -> Option<&str> {
         self.0.get(&hub?).map(String::as_str)
     }
+}
+
+/// Groups objects that pass the same filters into classes. Returns the first object of each class, which stands for
+/// all of them, and every object with the index of its class.
+fn assign_classes(objects: &[Arc<ObjectStats>]) -> (Vec<Arc<ObjectStats>>, Vec<CountedObject>) {
+    let mut class_numbers = BTreeMap::new();
+    let mut classes = Vec::new();
+    let mut counted = Vec::with_capacity(objects.len());
+
+    for stats in objects {
+        let class = *class_numbers.entry(stats.class_key()).or_insert_with(|| {
+            classes.push(stats.clone());
+            classes.len() - 1
+        });
+        counted.push(CountedObject { stats: stats.clone(), class, id: hash(&stats.uuid), reported: stats.reported });
+    }
+    (classes, counted)
+}
+
+/// Counts the objects of each class by the days on which they were reported and arrived.
+fn count_by_days_and_class(objects: &[CountedObject]) -> BTreeMap<((u64, u64), usize), u64> {
+    let mut sizes = BTreeMap::new();
+    for object in objects {
+        let days = report_and_arrival_days(object.reported, object.stats.time);
+        *sizes.entry((days, object.class)).or_default() += 1;
+    }
+    sizes
 }
 
 /// The days on which an object was reported and arrived. All reports from before the counted history share day 0.

@@ -160,13 +160,13 @@ impl ParticipationMetrics {
     }
 
     /// Weeks with any object.
-    pub fn active_weeks(&self) -> usize {
+    pub fn count_active_weeks(&self) -> usize {
         self.weeks.iter().filter(|objects| **objects > 0).count()
     }
 
     /// Suggests a contribution tier. Volume is ignored, because volume targets encourage junk.
     pub fn suggested_tier(&self) -> u8 {
-        let tier: u8 = TIER_WEEKS.iter().map(|weeks| u8::from(self.active_weeks() >= *weeks)).sum();
+        let tier: u8 = TIER_WEEKS.iter().map(|weeks| u8::from(self.count_active_weeks() >= *weeks)).sum();
         let faults = [(self.withdrawn, self.objects + self.withdrawn), (self.listed, self.indicators)];
         tier.saturating_sub(faults.iter().any(|(part, all)| part * 100 > all * FAULTS_PERCENT_MAX).into())
     }

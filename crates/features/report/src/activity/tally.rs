@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{ObjectHandle, ReadCheckpoint, ReadGrant, Reader};
+use cresset_hub::access::{ObjectHandle, ReadCheckpoint, ReadGrant, Reader, ScannedObject};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
@@ -79,25 +79,11 @@ impl Tally for ActivityTally {
         let guard = context.publisher.benign().current_guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
 
-        // A new day moves the counted period. Without a list of changes, everything is read again.
-        let mut needs_snapshot = last_day != Some(today) || changed.is_none();
-        let mut changed = match changed {
-            Some(changed) => changed,
-            None => self.reread_in_bulk(&round)?,
-        };
+        let Some(has_changed) = self.reread_changes(&round, changed)? else { return Ok(None) };
 
-        // Reread the changed objects, and the unsettled ones, of which it was not yet known whether all hubs got them.
-        changed.append(&mut self.unsettled);
-        for uuid in changed {
-            if reader.is_cancelled() {
-                return Ok(None);
-            }
-            needs_snapshot |= self.reread_object(&round, uuid)?;
-        }
-
-        // All was read, so the next update can continue from here.
+        // All was read, so the next update can continue from here. A new day moves the counted period.
         self.state = Some((checkpoint.clone(), today));
-        if !needs_snapshot {
+        if !has_changed && last_day == Some(today) {
             return Ok(None);
         }
 
@@ -118,28 +104,63 @@ impl ActivityTally {
         self.sources.retain(|source| Arc::strong_count(source) > 1);
     }
 
+    /// Rereads the `changed` objects, or all objects if there is no such list. Returns whether the tally may have
+    /// changed, or `None` if the reader was cancelled.
+    fn reread_changes(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        changed: Option<BTreeSet<ObjectUuid>>,
+    ) -> Result<Option<bool>, ServiceError> {
+        let mut has_changed = changed.is_none();
+        let mut to_reread = match changed {
+            Some(changed) => changed,
+            None => self.reread_in_bulk(round)?,
+        };
+
+        // Add the objects of which it was not yet known whether all hubs got them.
+        to_reread.append(&mut self.unsettled);
+        for uuid in to_reread {
+            if round.reader.is_cancelled() {
+                return Ok(None);
+            }
+            has_changed |= self.reread_object(round, uuid)?;
+        }
+        Ok(Some(has_changed))
+    }
+
     /// Rereads most objects in one pass, and returns those that have to be read one by one.
     fn reread_in_bulk(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let mut scanned = Vec::new();
         let rest = round.reader.scan_extracts::<ActivityExtract>(round.since, |object, rows| {
-            let arrival = Arrival::from_scanned(object);
-
-            // Reuse the statistics of an unchanged object, unless they include sightings, which may be outdated.
-            let reusable =
-                self.remove(&object.uuid).filter(|old| old.stamp == arrival.stamp && old.consumers.is_empty());
-            let Some(mut stats) = reusable.or_else(|| self.compute_stats(round, &arrival, rows).map(Arc::new)) else {
-                return;
-            };
-
-            let went_to_all = if stats.tlp > Tlp::Green { Some(false) } else { object.went_to_all };
-            if stats.went_to_all != went_to_all {
-                Arc::make_mut(&mut stats).went_to_all = went_to_all;
+            if let Some(stats) = self.take_or_compute_stats(round, object, rows) {
+                scanned.push(object.uuid);
+                self.insert_within_limits(stats);
             }
-            scanned.push(object.uuid);
-            self.insert_within_limits(stats);
         })?;
 
         self.finish_scan(round, scanned, rest)
+    }
+
+    /// Takes a scanned object out of the tally, and returns its current statistics, or `None` if it is not counted.
+    fn take_or_compute_stats(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        object: &ScannedObject<'_>,
+        rows: Vec<ActivityRow>,
+    ) -> Option<Arc<ObjectStats>> {
+        // Reuse the statistics of an unchanged object, unless they include sightings, which may be outdated.
+        let arrival = Arrival::from_scanned(object);
+        let mut stats =
+            match self.remove(&object.uuid).filter(|old| old.stamp == arrival.stamp && old.consumers.is_empty()) {
+                Some(unchanged) => unchanged,
+                None => Arc::new(self.compute_stats(round, &arrival, rows)?),
+            };
+
+        let went_to_all = if stats.tlp > Tlp::Green { Some(false) } else { object.went_to_all };
+        if stats.went_to_all != went_to_all {
+            Arc::make_mut(&mut stats).went_to_all = went_to_all;
+        }
+        Some(stats)
     }
 
     /// Forgets the objects that a scan no longer found, and extends `rest` to all that need to be read one by one.

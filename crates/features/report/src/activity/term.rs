@@ -30,7 +30,7 @@ pub(crate) struct ActivityTermKey(pub(crate) u64);
 pub(crate) struct ObjectTerm(u64);
 
 impl ActivityTermKey {
-    /// Keys for the values that [are compared](is_compared).
+    /// Keys for the values that [an attacker may control](may_be_attacker_controlled).
     pub(crate) fn from_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
         let values = indicator.observables.iter().filter(|value| may_be_attacker_controlled(indicator, value));
         values.map(|value| (Self::from_value_hash(hash(value)), value))

@@ -78,7 +78,10 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     assert_eq!((grid.sectors["energy"], grid.to_release.unwrap().median), (1, 600));
     let counted = bench.counted().await;
     let hub = &counted.participation.hubs[&bench.hub.context.hub.id()];
-    assert_eq!((hub.objects, hub.values, hub.active_weeks(), hub.contributors, hub.suggested_tier()), (2, 3, 2, 2, 1));
+    assert_eq!(
+        (hub.objects, hub.values, hub.count_active_weeks(), hub.contributors, hub.suggested_tier()),
+        (2, 3, 2, 2, 1)
+    );
     let days = bench.days().await;
     assert_eq!(days[1].day - days[0].day, 8);
 

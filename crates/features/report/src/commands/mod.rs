@@ -195,9 +195,9 @@ fn format_first_page(report: &Report) -> Vec<String> {
     push_section(&mut lines, "Who is affected", &describe_affected(&report.affected));
     push_section(&mut lines, &report.actions_heading(), &report.actions);
 
-    let mut brief = report.summary();
+    let mut brief = report.summarise_in_sentences();
     if report.bursts.found.is_empty() {
-        brief.push(report.bursts.absence());
+        brief.push(report.bursts.explain_empty_result());
     }
     brief.extend_from_slice(&report.notes);
     push_section(&mut lines, "In brief", &brief);

@@ -54,7 +54,7 @@ async fn an_import_of_old_reports_is_one_line_and_no_burst() {
     assert_eq!((report.objects.figure.count, report.objects.before, report.older.count), (0, Some(2), 7));
     assert!(report.bursts.judged_weeks == 1 && report.bursts.found.is_empty(), "{report:?}");
     assert!(report.sectors.is_empty() && report.vulnerabilities.as_ref().unwrap().entries.is_empty());
-    assert!(report.summary().contains(&"Added, but not counted: 7 older reports.".to_owned()));
+    assert!(report.summarise_in_sentences().contains(&"Added, but not counted: 7 older reports.".to_owned()));
     assert_eq!(bench.listed(&report.older).await.len(), 7);
     assert!(bench.listed(&report.objects.figure).await.is_empty());
 

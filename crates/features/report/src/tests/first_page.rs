@@ -11,7 +11,12 @@ use crate::{KeyPoint, ReportRequest};
 async fn no_sector_leads_by_a_tie_or_with_one_object() {
     let bench = Bench::start().await;
     let leader = async || {
-        bench.report(ReportRequest::default()).await.summary().into_iter().find(|it| it.contains("most often"))
+        bench
+            .report(ReportRequest::default())
+            .await
+            .summarise_in_sentences()
+            .into_iter()
+            .find(|it| it.contains("most often"))
     };
     bench.publish(1, "Grid", &["tlp:clear", ENERGY], vec![]).await;
     assert_eq!(leader().await, None);

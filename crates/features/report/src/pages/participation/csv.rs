@@ -16,22 +16,36 @@ pub(super) fn format_table<'r>(rows: impl Iterator<Item = &'r ParticipationRow>,
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}{HEADER}\r\n");
     for row in rows {
-        let figures = &row.figures;
-        let tiers = [row.tier, figures.suggested_tier()];
-        let tiers = tiers.map(|tier| if row.contributor.is_none() { tier.to_string() } else { String::new() });
-        let names = [&row.country, &row.domain, row.contributor.as_deref().unwrap_or_default(), counted_at];
-        let volume = [figures.objects, figures.values, figures.first_reported, figures.active_weeks() as u64];
-        let quality = [figures.with_context, figures.sighted, figures.withdrawn, figures.indicators, figures.listed];
-
-        let cells = (names.map(quote).into_iter().chain(tiers))
-            .chain(volume.iter().chain(&quality).map(u64::to_string))
-            .chain([format_counts(&figures.formats), format_counts(&figures.sectors), format_counts(&figures.labels)])
-            .chain([figures.to_release, figures.to_warning].into_iter().flat_map(format_delay_cells))
-            .chain([figures.contributors, figures.consumers].map(|count| count.to_string()));
-        text += &cells.collect::<Vec<_>>().join(",");
+        text += &format_cells(row, counted_at).join(",");
         text += "\r\n";
     }
     text
+}
+
+/// Formats the cells of one row, in the order of [`HEADER`].
+fn format_cells(row: &ParticipationRow, counted_at: &str) -> Vec<String> {
+    let figures = &row.figures;
+    let names = [&row.country, &row.domain, row.contributor.as_deref().unwrap_or_default(), counted_at];
+    let mut cells = Vec::from(names.map(quote));
+    cells.extend(format_tier_cells(row));
+
+    let volume = [figures.objects, figures.values, figures.first_reported, figures.count_active_weeks() as u64];
+    let quality = [figures.with_context, figures.sighted, figures.withdrawn, figures.indicators, figures.listed];
+    cells.extend(volume.iter().chain(&quality).map(u64::to_string));
+
+    cells.extend([format_counts(&figures.formats), format_counts(&figures.sectors), format_counts(&figures.labels)]);
+    cells.extend(format_delay_cells(figures.to_release));
+    cells.extend(format_delay_cells(figures.to_warning));
+    cells.extend([figures.contributors.to_string(), figures.consumers.to_string()]);
+    cells
+}
+
+/// Formats a hub's current and suggested tier. A contributor has neither.
+fn format_tier_cells(row: &ParticipationRow) -> [String; 2] {
+    match row.contributor {
+        None => [row.tier.to_string(), row.figures.suggested_tier().to_string()],
+        Some(_) => [String::new(), String::new()],
+    }
 }
 
 /// Formats counts as `misp=12 stix=3`.

@@ -89,25 +89,31 @@ async fn handle_download(State(activity): State<Arc<ActivityTracker>>, viewer: V
 /// Returns the rows of all hubs and contributors. They are sorted by name, because a ranking would reward volume.
 fn build_rows(hub: &HubInfo, participation: &Participation) -> (Vec<ParticipationRow>, Vec<ParticipationRow>) {
     let membership = hub.membership();
-    let row =
-        |entry: &HubEntry, contributor: Option<&String>, figures: Option<&ParticipationMetrics>| ParticipationRow {
-            country: entry.country.to_string(),
-            domain: entry.domain.clone(),
-            contributor: contributor.cloned(),
-            tier: contribution_tier(&entry.roles),
-            figures: figures.cloned().unwrap_or_default(),
-        };
+    let hubs = membership.roster.hubs().iter().map(|entry| build_row(entry, None, participation.hubs.get(&entry.id)));
 
-    let hubs = membership.roster.hubs().iter().map(|entry| row(entry, None, participation.hubs.get(&entry.id)));
-    let contributors = participation.contributors.iter();
-    let contributors = contributors
-        .filter_map(|((id, name), figures)| Some(row(membership.roster.hub(id)?, Some(name), Some(figures))));
+    let mut contributors = Vec::new();
+    for ((id, name), figures) in &participation.contributors {
+        if let Some(entry) = membership.roster.hub(id) {
+            contributors.push(build_row(entry, Some(name), Some(figures)));
+        }
+    }
+    (sort_rows_by_name(hubs.collect()), sort_rows_by_name(contributors))
+}
 
-    let sorted = |mut rows: Vec<ParticipationRow>| {
-        rows.sort_by_cached_key(|row| (text::country(&row.country), row.domain.clone(), row.contributor.clone()));
-        rows
-    };
-    (sorted(hubs.collect()), sorted(contributors.collect()))
+/// Builds the row of a hub, or of one of its contributors. Without `figures`, all counts are zero.
+fn build_row(hub: &HubEntry, contributor: Option<&String>, figures: Option<&ParticipationMetrics>) -> ParticipationRow {
+    ParticipationRow {
+        country: hub.country.to_string(),
+        domain: hub.domain.clone(),
+        contributor: contributor.cloned(),
+        tier: contribution_tier(&hub.roles),
+        figures: figures.cloned().unwrap_or_default(),
+    }
+}
+
+fn sort_rows_by_name(mut rows: Vec<ParticipationRow>) -> Vec<ParticipationRow> {
+    rows.sort_by_cached_key(|row| (text::country(&row.country), row.domain.clone(), row.contributor.clone()));
+    rows
 }
 
 fn build_bar_chart<K: Ord + Copy>(
