@@ -225,6 +225,12 @@ fn format_outgoing(export: &ExportStatus) -> String {
         table.add_row(["paused", reason]);
     }
 
+    add_export_progress_rows(&mut table, export);
+    format!("To {}: {}\n{}", escape_untrusted(&export.target.name), escape_untrusted(&export.directory), table.render())
+}
+
+/// Adds what was sent, and any running resend or earlier restore.
+fn add_export_progress_rows(table: &mut Table, export: &ExportStatus) {
     table.add_row(["last file", &format_last_file(export.last_file, export.last_written)]);
     table.add_row(["sent", &format_counts(export.files, export.sent, export.withdrawn)]);
     if let Some(from) = export.resending_from {
@@ -236,8 +242,6 @@ fn format_outgoing(export: &ExportStatus) -> String {
         let caveat = "a receiver of release 0.3.0 may miss withdrawals of objects sent after the backup";
         table.add_row(["restored", &format!("{}; {caveat}", format_utc_time(at))]);
     }
-
-    format!("To {}: {}\n{}", escape_untrusted(&export.target.name), escape_untrusted(&export.directory), table.render())
 }
 
 fn format_last_file(number: Option<u64>, at: Option<u64>) -> String {

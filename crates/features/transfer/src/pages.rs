@@ -39,7 +39,7 @@ impl TransfersPage {
         }
     }
 
-    fn has_refusals(&self) -> bool {
+    fn has_rejected_files(&self) -> bool {
         self.transfers.incoming.iter().any(|incoming| !incoming.set_aside.is_empty())
     }
 }

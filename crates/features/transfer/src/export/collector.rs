@@ -76,21 +76,27 @@ impl ExportCollector<'_, '_> {
         let mut positions = self.load_feed_positions(sweeps)?;
         let access = self.access;
         let removals = access.resume_feed(&positions.removals, REMOVALS_PAGE)?.only_removals();
-        let mut is_complete = self.follow_feed(removals, &mut positions.removals)?
+        let is_complete = self.follow_feed(removals, &mut positions.removals)?
             && self.follow_feed(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
             && self.process_resend()?
-            && self.collect_due_objects()?;
-
-        if is_complete && let Some(cursor) = &mut positions.sweep {
-            is_complete = self.follow_feed(access.resume_feed(cursor, PAGE)?, cursor)?;
-            if is_complete {
-                positions.sweep = None;
-                positions.swept = self.now;
-            }
-        }
+            && self.collect_due_objects()?
+            && self.continue_full_scan(&mut positions)?;
 
         self.ledger.state.positions = Some(positions);
         Ok(CollectedFile { is_complete, ..self.gathered })
+    }
+
+    /// Continues the running full scan, if there is one. Returns whether nothing is left to scan.
+    fn continue_full_scan(&mut self, positions: &mut FeedPositions) -> Result<bool, ServiceError> {
+        let Some(cursor) = &mut positions.sweep else { return Ok(true) };
+        let access = self.access;
+
+        let is_complete = self.follow_feed(access.resume_feed(cursor, PAGE)?, cursor)?;
+        if is_complete {
+            positions.sweep = None;
+            positions.swept = self.now;
+        }
+        Ok(is_complete)
     }
 
     /// Where to continue in the change feed. A new transfer starts at the end, and finds older objects by a lower-priority scan.

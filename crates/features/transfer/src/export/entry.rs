@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 pub(super) struct ExportEntry {
     #[n(0)]
     pub(super) delivered: DeliveredVersions,
-    /// The withdrawals sent so far, omitting any that an earlier one already covers.
+    /// The withdrawals sent so far, omitting any that another one covers.
     #[n(1)]
     pub(super) withdrawals: Vec<SentWithdrawal>,
     /// The last file that mentioned the object, unless a resend has replaced that file.

@@ -1,12 +1,9 @@
 //! Runs one `[[transfer_out]]`: each step writes at most one file.
 
-use std::io::BufWriter;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_federation::{
-    ClosedTransfer, DraftError, LogState, LoggedLeaf, PartnerLinkKind, ReceiverKey, TransferHeader,
-};
+use cresset_federation::{DraftError, PartnerLinkKind, ReceiverKey};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
@@ -17,7 +14,7 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::log::proofs::CoveringCheckpoints;
 use cresset_policy::ExportSurface;
 use cresset_protocol::diagnostic::Problem;
-use cresset_protocol::ids::{LeafIndex, ObjectUuid, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, TreeSize, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_provenance::StoreError;
 use cresset_tasks::block_in_place;
@@ -25,12 +22,13 @@ use parking_lot::Mutex;
 
 use super::collector::{CollectedFile, ExportCollector};
 use super::config::ExportConfig;
-use super::directory::{ExportDirectory, PartialTransferFile};
+use super::directory::ExportDirectory;
 use super::ledger::{ExportLedger, ExportState, SentRosters};
 use super::notices::TransferNotices;
 use super::permissions::{ExportPermissions, PermissionInputs};
 use super::recovery;
 use super::status::ExportStatus;
+use super::writer::{OutgoingFile, TransferFileWriter};
 use crate::import::load_partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
@@ -43,8 +41,6 @@ const RETRY_MAX_S: u64 = 15;
 pub(super) const HEARTBEAT_S: u64 = 570;
 /// The bandwidth budget for repeating the whole roster chain. The resulting interval is clamped to between an hour and a day.
 const ROSTER_BYTES_PER_S: u64 = 256;
-/// A generous estimate of the size of a file's withdrawals, records and checkpoints.
-const FILE_OVERHEAD_BYTES: u64 = 1 << 20;
 const BACKLOG_MAX: usize = 10_000;
 
 pub(super) struct ExportJob {
@@ -80,15 +76,6 @@ impl Connector for ExportConnector {
         let permit = self.0.context.access.acquire_permit(ReadLane::Bulk).await.map_err(Problem::new)?;
         block_in_place(|| self.0.run_step(permit))
     }
-}
-
-struct OutgoingFile<'a> {
-    key: &'a ReceiverKey,
-    link: PartnerLinkKind,
-    chain: &'a RosterChain,
-    directory: &'a ExportDirectory<'a>,
-    checkpoints: CoveringCheckpoints<'a>,
-    gathered: CollectedFile,
 }
 
 impl ExportJob {
@@ -163,16 +150,22 @@ impl ExportJob {
         let mut ledger = open()?;
         let outcome = self.export_next_file(&mut memory, &key, &mut ledger, permit);
 
-        let mut state = ledger.state;
-        let mut backlog = 0;
-        if outcome != Ok(StepProgress::Idle) {
-            state = open()?.state;
-            let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
-            backlog = self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len();
-        }
+        let (state, backlog) = if outcome == Ok(StepProgress::Idle) {
+            (ledger.state, 0)
+        } else {
+            let committed = open()?.state;
+            let backlog = self.count_backlog(&committed)?;
+            (committed, backlog)
+        };
         self.handle.set_backlog(backlog as u64);
         self.update_status(&state);
         outcome
+    }
+
+    /// Counts the changed objects that the transfer has not examined yet, up to [`BACKLOG_MAX`].
+    fn count_backlog(&self, state: &ExportState) -> Result<usize, ConnectorFailure> {
+        let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
+        Ok(self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len())
     }
 
     /// Runs one step of a one-way transfer to another consortium: collects the objects and withdrawals that the
@@ -197,17 +190,8 @@ impl ExportJob {
 
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
         directory.check_exists()?;
-
-        // Each file is recorded in this hub's log, so wait until the log can be used.
-        if !self.is_log_ready(memory)? {
-            return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
-        }
-
-        // A restore may have rolled the ledger back, and a file number must never be used twice. So after each start,
-        // first bring the ledger up to date from the log, one page for each step.
-        if !memory.is_recovered {
-            memory.is_recovered = recovery::replay_next_page(ledger, log, &directory)?;
-            return Ok(StepProgress::More);
+        if let Some(progress) = self.postpone_or_recover_ledger(memory, ledger, &directory)? {
+            return Ok(progress);
         }
 
         // Read as the transfer's account, within the limits that the roster sets for this receiver.
@@ -247,6 +231,27 @@ impl ExportJob {
         ledger.commit()?;
         memory.has_swept = true;
         Ok(progress)
+    }
+
+    /// Returns how a step ends that cannot write a file yet, or `None` once the log and the ledger are ready.
+    fn postpone_or_recover_ledger(
+        &self,
+        memory: &mut TransientExportState,
+        ledger: &mut ExportLedger,
+        directory: &ExportDirectory<'_>,
+    ) -> Result<Option<StepProgress>, ConnectorFailure> {
+        // Each file is recorded in this hub's log, so wait until the log can be used.
+        if !self.is_log_ready(memory)? {
+            return Ok(Some(StepProgress::Postponed(Duration::from_secs(POLL_S))));
+        }
+        if memory.is_recovered {
+            return Ok(None);
+        }
+
+        // A restore may have rolled the ledger back, and a file number must never be used twice. So after each start,
+        // first bring the ledger up to date from the log, one page for each step.
+        memory.is_recovered = recovery::replay_next_page(ledger, &self.log, directory)?;
+        Ok(Some(StepProgress::More))
     }
 
     /// Returns the current roster chain, and what may be sent to the receiver under it.
@@ -316,105 +321,9 @@ impl ExportJob {
         // Repeat the notices whenever the rosters are repeated, for a receiver that may have missed files.
         memory.notices.add_to_draft(&mut file.gathered.draft, has_rosters);
         ledger.state.rosters = Some(rosters);
-        self.write_file(file, ledger, memory)?;
+        TransferFileWriter { log: &self.log }.log_and_write_file(file, ledger, &mut memory.unsigned)?;
         memory.notices.are_unsent = false;
         Ok(())
-    }
-
-    /// Logs, encrypts and writes the next numbered file for another consortium. The ledger (the record of what was
-    /// sent) is first committed as if the file had been written and lost. After any failure, the number is
-    /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits
-    /// the success.
-    fn write_file(
-        &self,
-        file: OutgoingFile<'_>,
-        ledger: &mut ExportLedger,
-        memory: &mut TransientExportState,
-    ) -> Result<(), ConnectorFailure> {
-        let OutgoingFile { key, link, chain, directory, mut checkpoints, gathered } = file;
-        let CollectedFile { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
-        let number = ledger.state.number + 1;
-        let time = self.log.now();
-
-        // Repeat earlier withdrawals, in case their file was lost. `fills` is the range of files whose resend this
-        // file completes.
-        draft.repeat_withdrawals(ledger.select_withdrawals_to_repeat(time)?);
-        let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
-        let closed = draft.finalise_with_log_records(&header).map_err(Problem::new)?;
-
-        // Reserve the disk space before the number is used.
-        let partial = reserve_file(directory, number, bytes)?;
-        let mut on_success = commit_as_lost(ledger, number)?;
-
-        // The file contains proofs that it was logged, so log it first. If that fails, note the log's size, so that no
-        // retry adds more records until these are signed.
-        let records = checkpoints.append_transfer_records(closed.records()).inspect_err(|_| {
-            memory.unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
-        })?;
-        self.write_encrypted_file(&closed, &records, &checkpoints, &on_success, &partial).map_err(
-            |error| match error {
-                DraftError::Write(error) => directory.describe_write_error(&error),
-                error => Problem::new(error),
-            },
-        )?;
-
-        // The rename hands the file over, so this is the last moment to obey an operator's emergency stop.
-        self.check_emergency_stop(number, objects)?;
-        let length = partial.truncate_sync_and_rename().map_err(|error| directory.describe_write_error(&error))?;
-
-        // The file is in place, so the ledger no longer needs to treat it as lost.
-        on_success.resends.retain(|files| Some(*files) != fills);
-        on_success.written = Some((number, time));
-        on_success.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
-        self.record_sent_checkpoints(&mut on_success, &closed, &checkpoints);
-        on_success.totals.add_file(length, objects, withdrawals);
-        ledger.state = on_success;
-        Ok(())
-    }
-
-    /// Fails if an emergency stop has come meanwhile. It holds back objects, but not withdrawals.
-    fn check_emergency_stop(&self, number: u64, objects: usize) -> Result<(), ConnectorFailure> {
-        if let Err(reason) = self.log.may_release()
-            && objects > 0
-        {
-            return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
-        }
-        Ok(())
-    }
-
-    /// Remembers which checkpoints the receiver has got with a file: this hub's, and those of its objects' origins.
-    fn record_sent_checkpoints(
-        &self,
-        state: &mut ExportState,
-        closed: &ClosedTransfer,
-        checkpoints: &CoveringCheckpoints<'_>,
-    ) {
-        for (log, stored) in checkpoints.heads() {
-            if *log == self.log.id || closed.origin_logs().contains(log) {
-                state.add_checkpoint(*log, stored.head.size);
-            }
-        }
-    }
-
-    fn write_encrypted_file(
-        &self,
-        closed: &ClosedTransfer,
-        records: &[LoggedLeaf],
-        checkpoints: &CoveringCheckpoints<'_>,
-        state: &ExportState,
-        partial: &PartialTransferFile,
-    ) -> Result<(), DraftError> {
-        let mut trees = Vec::new();
-        for log in checkpoints.heads().keys() {
-            trees.push(self.log.logs().tree(log).map_err(|_| DraftError::Log(*log))?);
-        }
-        let logs = checkpoints.heads().iter().zip(&trees).map(|((log, stored), tree)| LogState {
-            log: *log,
-            note: stored.note.clone(),
-            nodes: tree,
-            earlier: state.checkpoints.get(log).map(Vec::as_slice).unwrap_or_default(),
-        });
-        closed.write_encrypted(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
     }
 
     fn update_permission_status(&self, permissions: &ExportPermissions, memory: &TransientExportState) {
@@ -449,22 +358,6 @@ fn is_heartbeat_due(state: &ExportState, now: UnixSeconds) -> bool {
     state.written.is_none_or(|(_, time)| now.0.abs_diff(time.0) >= HEARTBEAT_S)
 }
 
-/// Reserves disk space for a file with `bytes` of content. Padding adds less than an eighth.
-fn reserve_file(directory: &ExportDirectory<'_>, number: u64, bytes: u64) -> Result<PartialTransferFile, Problem> {
-    let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
-    directory.preallocate_file(number, reserved_bytes).map_err(|error| directory.describe_write_error(&error))
-}
-
-/// Commits the ledger as if file `number` had been written and lost. Returns the state without that loss.
-fn commit_as_lost(ledger: &mut ExportLedger, number: u64) -> Result<ExportState, StoreError> {
-    ledger.state.number = number;
-    ledger.state.accounted = number;
-    let on_success = ledger.state.clone();
-    ledger.state.schedule_resend(number);
-    ledger.commit()?;
-    Ok(on_success)
-}
-
 /// Adds unsent rosters, and periodically the whole chain, because the receiver cannot verify any file without them.
 fn add_rosters(
     gathered: &mut CollectedFile,
@@ -476,15 +369,23 @@ fn add_rosters(
     let newest = chain.current().version();
 
     // Once the interval has passed, proceed as if nothing had been sent.
-    let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
-    let interval = (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400);
+    let interval = compute_roster_repeat_interval(chain);
     let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < interval);
 
-    // Include the newest sent version, because a conflicting roster has the same version number.
-    let new =
-        chain.iter().filter(|roster| sent.is_none_or(|sent| sent.count != count && roster.version() >= sent.newest));
-    let new = Vec::from_iter(new.cloned());
+    let new = match sent {
+        None => Vec::from_iter(chain.iter().cloned()),
+        Some(sent) if sent.count == count => Vec::new(),
+        // Include the newest sent version, because a conflicting roster has the same version number.
+        Some(sent) => chain.iter().filter(|roster| roster.version() >= sent.newest).cloned().collect(),
+    };
+
     gathered.bytes += new.iter().map(|roster| 2 * roster.signed().body.len() as u64).sum::<u64>();
     gathered.draft.add_rosters(new)?;
     Ok(SentRosters { count, newest, whole_at: sent.map_or(now, |sent| sent.whole_at) })
+}
+
+/// Returns the seconds after which the whole chain is sent again. A longer chain is repeated less often.
+fn compute_roster_repeat_interval(chain: &RosterChain) -> u64 {
+    let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
+    (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400)
 }

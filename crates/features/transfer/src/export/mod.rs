@@ -15,6 +15,7 @@ mod recovery;
 mod status;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 use std::sync::Arc;
 

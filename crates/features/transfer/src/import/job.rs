@@ -4,7 +4,9 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_federation::{CachingVerifier, FileError, FileErrorKind, ImportContext, ReceiverKeyPair, Transfer, verify};
+use cresset_federation::{
+    CachingVerifier, FileError, FileErrorKind, ImportContext, PartnerLogHeads, ReceiverKeyPair, Transfer, verify,
+};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
@@ -15,9 +17,8 @@ use cresset_hub::imports::ImportService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::startup::HubServices;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::{ConsortiumId, RosterVersion, UnixSeconds};
-use cresset_protocol::membership::suspension::SignedSuspension;
-use cresset_protocol::membership::{RosterChain, RosterFile};
+use cresset_protocol::ids::{LogId, RosterVersion, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
 use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +29,7 @@ use super::apply::Importer;
 use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, IncomingFiles, SET_ASIDE};
 use super::numbers::FileNumbering;
 use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_evicting_oldest};
-use super::status::{ImportStatus, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision};
+use super::status::{ImportStatus, MissingFiles, PartnerLogFork, RejectedFile};
 use crate::config::ImportConfig;
 use crate::key::TransferKey;
 
@@ -48,24 +49,34 @@ const LISTED_MAX: usize = 20;
 pub(crate) struct ImportJob {
     pub(crate) config: ImportConfig,
     pub(crate) handle: ConnectorHandle,
-    hub: HubInfo,
+    pub(super) hub: HubInfo,
     log: Arc<LocalLog>,
     imports: Arc<ImportService>,
-    storage: GatewayStorage,
+    pub(super) storage: GatewayStorage,
     key: Arc<TransferKey>,
-    verifier: CachingVerifier,
+    pub(super) verifier: CachingVerifier,
     started: UnixSeconds,
     /// Held during imports and operator actions.
-    work: Mutex<ImportWorkState>,
+    pub(super) work: Mutex<ImportWorkState>,
     /// A copy updated after each file or listing, so that status requests do not wait for an import.
     status: Mutex<ImportStatus>,
 }
 
-struct ImportWorkState {
-    directory: ImportDirectory,
-    chain: Option<RosterChain>,
+pub(super) struct ImportWorkState {
+    pub(super) directory: ImportDirectory,
+    pub(super) chain: Option<RosterChain>,
     /// The local roster version, whether this hub may release, and whether the sender is suspended. A change retries blocked files.
     retry_conditions: (RosterVersion, bool, bool),
+}
+
+impl ImportWorkState {
+    /// Caches the partner's chain of rosters (signed member lists), because loading it verifies every signature.
+    fn load_chain_unless_cached(&mut self, store: &PartnerStore) -> Result<(), ServiceError> {
+        if self.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
+            self.chain = store.load_chain()?;
+        }
+        Ok(())
+    }
 }
 
 pub(crate) struct ImportConnector {
@@ -200,87 +211,7 @@ impl ImportJob {
         Ok(listing)
     }
 
-    /// Resumes the import after a fork, trusting the forked log's next checkpoint. Blocking.
-    pub(crate) fn resume_after_fork(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
-        let work = self.work.lock();
-        let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
-        let mut state = store.load_state()?;
-        let mut heads = store.load_heads()?;
-        let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
-            return Err(ServiceError::usage_error(format!("the import from `{}` is not stopped", self.config.partner)));
-        };
-
-        heads.forget(&fork.log.parse().map_err(ServiceError::integrity_error)?);
-        fork.resumed = Some(ResumeDecision { user, time: self.hub.now().0, reason: reason.to_owned() });
-        store.save_state_and_changes(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
-        tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
-
-        self.update_status(&store, &state, &work)?;
-        self.handle.wake();
-        Ok(())
-    }
-
-    /// Imports a partner consortium's roster (signed member list), or its suspension of one hub, that an operator
-    /// supplies by hand. These normally come in transfer files, but a hub cannot be relied on to pass on its own
-    /// suspension or removal. Blocks the thread.
-    pub(crate) fn import_roster_or_suspension(&self, bytes: &[u8]) -> Result<(), ServiceError> {
-        let mut work = self.work.lock();
-        let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
-        let now = self.hub.now();
-
-        // The chain is the partner's rosters so far. A suspension is verified against it, and anything else must be a
-        // roster file that extends it.
-        let suspension = SignedSuspension::from_bytes(bytes).ok();
-        let stored_chain = store.load_chain()?;
-        let chain = if suspension.is_some() {
-            stored_chain.ok_or_else(|| self.invalid_roster_error(&"the partner's roster has not arrived"))?
-        } else {
-            self.extend_chain(stored_chain, &store.partner, bytes, now)?
-        };
-
-        // Work out which of the partner's hubs are now excluded, and store that with the chain.
-        let mut members = store.load_members()?;
-        members
-            .apply_rosters_and_suspensions(&chain, suspension.as_slice(), now)
-            .map_err(|error| self.invalid_roster_error(&error))?;
-        store.set_members(&members)?;
-        let state = store.load_state()?;
-        store.save_state_and_changes(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
-        tracing::info!(partner = self.config.partner, "an operator imported a partner's roster or suspension");
-
-        // Files may be waiting for this roster, or for a suspension to end.
-        work.chain = Some(chain);
-        work.directory.retry_blocked_files();
-        self.handle.wake();
-        self.update_status(&store, &state, &work)
-    }
-
-    /// Verifies a roster file and adds its rosters to `chain`. Without a chain, the file must hold all of `partner`'s.
-    fn extend_chain(
-        &self,
-        chain: Option<RosterChain>,
-        partner: &ConsortiumId,
-        bytes: &[u8],
-        now: UnixSeconds,
-    ) -> Result<RosterChain, ServiceError> {
-        let file = RosterFile::from_bytes(bytes).map_err(|error| self.invalid_roster_error(&error))?;
-        let Some(mut chain) = chain else {
-            return RosterChain::verify_file(partner, &file, now, &self.verifier)
-                .map_err(|error| self.invalid_roster_error(&error));
-        };
-
-        for roster in file.rosters {
-            chain.accept(&roster, now, &self.verifier).map_err(|error| self.invalid_roster_error(&error))?;
-        }
-        Ok(chain)
-    }
-
-    fn invalid_roster_error(&self, error: &dyn std::fmt::Display) -> ServiceError {
-        ServiceError::integrity_error(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
-            .with_hint("get the partner's newest roster file from its officers, and import that before a suspension")
-    }
-
-    fn find_agreement(&self) -> Result<ImportAgreement, ServiceError> {
+    pub(super) fn find_agreement(&self) -> Result<ImportAgreement, ServiceError> {
         ImportAgreement::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
@@ -295,10 +226,7 @@ impl ImportJob {
         key: &ReceiverKeyPair,
         (name, stamp): (&str, FileChangeStamp),
     ) -> Result<bool, ServiceError> {
-        // The partner's chain of rosters (signed member lists) is cached, because loading it verifies every signature.
-        if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
-            work.chain = store.load_chain()?;
-        }
+        work.load_chain_unless_cached(store)?;
 
         // Decrypt the file, and verify it against those rosters and the last signed states (heads) of their logs.
         let partner = &agreement.partner;
@@ -320,8 +248,7 @@ impl ImportJob {
             // The partner has signed two conflicting histories of a log. Recording that stops the import, and the file
             // is kept as evidence.
             Err(FileError::TwoHistories { log, origin, size }) => {
-                let known_head = heads.all().iter().find(|head| head.log == log);
-                let root = known_head.map(|head| head.root.to_string()).unwrap_or_default();
+                let root = format_known_root(&heads, &log);
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
                 let fork = PartnerLogFork { origin, log, size: size.0, root, file, time: now.0, resumed: None };
@@ -465,7 +392,7 @@ impl ImportJob {
     /// Rebuilds what `cresset transfer status` shows about the files from one partner, and reports its most severe
     /// problem as the health of this connection. Operators read this copy, so that they need not wait for a running
     /// import.
-    fn update_status(
+    pub(super) fn update_status(
         &self,
         store: &PartnerStore,
         state: &PartnerImportState,
@@ -521,6 +448,12 @@ impl ImportJob {
             resend: self.format_resend_command(first_missing),
         })
     }
+}
+
+/// Formats the root hash of the last known checkpoint of `log`. The text is empty if there is none.
+fn format_known_root(heads: &PartnerLogHeads, log: &LogId) -> String {
+    let known_head = heads.all().iter().find(|head| head.log == *log);
+    known_head.map(|head| head.root.to_string()).unwrap_or_default()
 }
 
 /// Lists the first files that wait for another attempt, each with its problem.

@@ -8,6 +8,7 @@ mod history;
 mod job;
 mod members;
 mod numbers;
+mod operator;
 mod state;
 mod status;
 #[cfg(test)]

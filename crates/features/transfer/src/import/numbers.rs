@@ -70,12 +70,19 @@ impl FileNumbering {
 
         // Keep the parts of each gap that lie below and above these numbers.
         let (first, last) = numbers.into_inner();
-        let rest = |&(from, to): &(u64, u64)| {
-            let below = (from < first).then(|| (from, to.min(first - 1)));
-            below.into_iter().chain((to > last).then(|| (from.max(last + 1), to)))
-        };
-        self.gaps = self.gaps.iter().flat_map(rest).collect();
+        for (from, to) in std::mem::take(&mut self.gaps) {
+            if from < first {
+                self.gaps.push((from, to.min(first - 1)));
+            }
+            if to > last {
+                self.gaps.push((from.max(last + 1), to));
+            }
+        }
+        self.merge_excess_gaps();
+    }
 
+    /// Merges the oldest gaps until at most [`GAPS_MAX`] remain.
+    fn merge_excess_gaps(&mut self) {
         while self.gaps.len() > GAPS_MAX {
             let (from, _) = self.gaps.remove(0);
             if let Some(next) = self.gaps.first_mut() {
