@@ -110,28 +110,44 @@ fn is_condition_tag(line: &str) -> bool {
 ///
 /// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They can only restrict. Unclear
 /// restriction hints, and restriction hints about the whole advisory, are left to the later scan of the parsed object.
-pub(super) fn read_labels_in_texts(
+pub(super) fn collect_restrictions_from_texts(
     value: &Value<'_>,
     is_apart: fn(&str) -> bool,
     around: Tlp,
     reading: &mut LabelCollector<'_>,
 ) {
     if let Some(text) = value.text() {
-        let signs = signs::in_text(&text);
-        if let Some(tlp) = signs.tlp.filter(|tlp| *tlp > around && !signs.is_about_document) {
-            reading.add_label(Label::AtLeast(tlp), tlp.label());
-        }
-        let is_tag =
-            |line: &&str| is_condition_tag(line) || line.len() < 16 && matches!(Label::from_tag(line), Label::Pap(_));
-        text.lines().filter(is_tag).for_each(|line| reading.add_tag(line.trim()));
+        collect_restrictions_from_text(&text, around, reading);
     } else if let Kind::Object(members) = &value.kind {
         // Notes about the whole advisory are scanned later. Passing TLP:RED skips their TLP levels here, but not their tags.
         let around = if applies_to_whole_advisory(|key| value.get(key)?.text()) { Tlp::Red } else { around };
         let own = members.iter().filter(|(key, _)| !is_apart(key));
-        own.for_each(|(_, member)| read_labels_in_texts(member, is_apart, around, reading));
+        own.for_each(|(_, member)| collect_restrictions_from_texts(member, is_apart, around, reading));
     } else {
-        value.members().for_each(|member| read_labels_in_texts(&member, is_apart, around, reading));
+        value.members().for_each(|member| collect_restrictions_from_texts(&member, is_apart, around, reading));
     }
+}
+
+/// Adds the TLP level that a text states, if it is stricter than `around`, and the text's PAP and condition tags.
+fn collect_restrictions_from_text(text: &str, around: Tlp, collector: &mut LabelCollector<'_>) {
+    let signs = signs::in_text(text);
+    if let Some(tlp) = signs.tlp
+        && tlp > around
+        && !signs.is_about_document
+    {
+        collector.add_label(Label::AtLeast(tlp), tlp.label());
+    }
+
+    for line in text.lines() {
+        if is_condition_tag(line) || is_pap_tag(line) {
+            collector.add_tag(line.trim());
+        }
+    }
+}
+
+/// Whether a line is only a tag such as `PAP:GREEN`.
+fn is_pap_tag(line: &str) -> bool {
+    line.len() < 16 && matches!(Label::from_tag(line), Label::Pap(_))
 }
 
 /// Whether a note applies to the whole advisory: it is a legal disclaimer, or says only something like "TLP:AMBER".

@@ -105,13 +105,18 @@ fn remove_invalid_parts(document: &mut Value, violations: &[Violation]) {
         !violation.test.starts_with("6.1.27.") && !is_root_document_or_tracking(&violation.pointer)
     });
     // Remove the whole statement, because without `product_ids` it would apply to all products.
-    let mut pointers: Vec<&str> = faults.map(|violation| violation.pointer.trim_end_matches("/product_ids")).collect();
+    let pointers: Vec<&str> = faults.map(|violation| violation.pointer.trim_end_matches("/product_ids")).collect();
     if pointers.is_empty()
         && let Some(category) = document.pointer_mut("/document/category")
     {
         *category = "csaf_base".into();
     }
 
+    remove_values(document, pointers);
+}
+
+/// Removes the values at these JSON pointers.
+fn remove_values(document: &mut Value, mut pointers: Vec<&str>) {
     // Remove in reverse order, so that the remaining array indices stay valid.
     pointers.sort_by_cached_key(|pointer| pointer.split('/').map(|step| (step.len(), step)).collect::<Vec<_>>());
     pointers.dedup();

@@ -162,7 +162,7 @@ fn add_labels_from_texts(
     warnings: &mut Vec<Warning>,
 ) -> StatedHandling {
     let mut reading = LabelCollector::new(place, warnings);
-    labels::read_labels_in_texts(
+    labels::collect_restrictions_from_texts(
         value,
         is_labelled_separately,
         around.tlp.max(around.floor).unwrap_or(Tlp::Clear),

@@ -114,7 +114,7 @@ impl Event {
         }
 
         let mut flat = ObjectWriter::default();
-        flatten("", value, &mut flat)?;
+        write_flattened_fields("", value, &mut flat)?;
         let flat = flat.finish();
         let event = json::parse(flat.as_bytes());
         Self::from_flat_object(&event.map_err(|error| format!("invalid after flattening its keys: {}", error.fault))?)
@@ -188,15 +188,15 @@ fn holds_nested_fields(key: &str, member: &Value<'_>) -> bool {
     if key == "extra" { is_object || member.raw.starts_with("\"{") } else { is_object && is_in_group() }
 }
 
-fn flatten(prefix: &str, group: &Value<'_>, flat: &mut ObjectWriter) -> Result<(), String> {
+fn write_flattened_fields(prefix: &str, group: &Value<'_>, flat: &mut ObjectWriter) -> Result<(), String> {
     for (key, member) in group.fields() {
         let key = format!("{prefix}{key}");
         match (holds_nested_fields(&key, member), member.text()) {
             (false, _) => flat.write_raw_field(&key, member.raw),
-            (true, None) => flatten(&format!("{key}."), member, flat)?,
+            (true, None) => write_flattened_fields(&format!("{key}."), member, flat)?,
             (true, Some(text)) => {
                 let extra = json::parse(text.as_bytes()).map_err(|error| format!("`extra`: {}", error.fault))?;
-                flatten("extra.", &extra, flat)?;
+                write_flattened_fields("extra.", &extra, flat)?;
             }
         }
         // Flattening repeats a key for each field below it, so the text can grow.

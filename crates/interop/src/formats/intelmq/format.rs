@@ -225,14 +225,20 @@ fn rewrite_events(
             continue;
         };
 
-        let mut writer = ObjectWriter::default();
-        let other_fields = event.fields().filter(|(key, _)| *key != changed_key);
-        other_fields.for_each(|(key, value)| writer.write_raw_field(key, value.raw));
-        writer.write_raw_field(changed_key, &json);
-        written.push(writer.finish().into());
+        written.push(write_event_with_field(&event, changed_key, &json).into());
         is_changed = true;
     }
     Ok(is_changed.then(|| written.join(",")))
+}
+
+/// Serialises an event with `json` as the value of `changed_key`, which becomes its last field.
+fn write_event_with_field(event: &Value<'_>, changed_key: &str, json: &str) -> String {
+    let mut writer = ObjectWriter::default();
+    for (key, value) in event.fields().filter(|(key, _)| *key != changed_key) {
+        writer.write_raw_field(key, value.raw);
+    }
+    writer.write_raw_field(changed_key, json);
+    writer.finish()
 }
 
 fn append_to_tag_list(event: &Value<'_>, tag: &str) -> String {

@@ -63,20 +63,31 @@ impl<'b> EventLabeller<'b> {
         self.warnings.truncate(WARNINGS_MAX);
         handling.tlp = handling.tlp.or(self.batch.default_tlp);
 
+        handling.role = self.choose_protected_role(event, handling.role);
+        let marking = self.restrict_if_notification(handling.to_marking()?);
+        Ok((self.allocate_uuid(&marking), marking))
+    }
+
+    /// Combines the role that an event's classification implies with its tagged role. Returns `None` for an attacker.
+    fn choose_protected_role(&self, event: &Value<'_>, tagged: Option<IdentifierRole>) -> Option<IdentifierRole> {
         let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
         let classified =
             if is_notified { IdentifierRole::Attacker } else { HostRole::from_event(event).to_identifier_role() };
-        let role = match handling.role {
-            Some(tagged) if classified == IdentifierRole::Unknown => tagged,
-            tagged => classified.max(tagged.unwrap_or(classified)),
-        };
-        handling.role = (role != IdentifierRole::Attacker).then_some(role);
-        let marking = self.restrict_if_notification(handling.to_marking()?);
 
-        let namespace = |marking: &Marking| Uuid::new_v5(&Uuid::from_bytes(self.batch.uuid.0), &codec::encode(marking));
-        let (namespace, count) = self.classes.entry(marking.clone()).or_insert_with_key(|it| (namespace(it), 0));
+        let role = match tagged {
+            Some(tagged) if classified == IdentifierRole::Unknown => tagged,
+            Some(tagged) => classified.max(tagged),
+            None => classified,
+        };
+        (role != IdentifierRole::Attacker).then_some(role)
+    }
+
+    /// Counts one more event with this marking, and derives its UUID from the count.
+    fn allocate_uuid(&mut self, marking: &Marking) -> ObjectUuid {
+        let new_class = || (Uuid::new_v5(&Uuid::from_bytes(self.batch.uuid.0), &codec::encode(marking)), 0);
+        let (namespace, count) = self.classes.entry(marking.clone()).or_insert_with(new_class);
         *count += 1;
-        Ok((ObjectUuid(Uuid::new_v5(namespace, &count.to_be_bytes()).into_bytes()), marking))
+        ObjectUuid(Uuid::new_v5(namespace, &count.to_be_bytes()).into_bytes())
     }
 
     /// The container gets the least restrictive label of the events, because every recipient of an event needs it.
@@ -174,7 +185,7 @@ fn build_container(
         let mut path = vec![PathStep::Key(key.into())];
         match key {
             "tags" => units.extend(build_tag_units(&mut path, value, marking)?),
-            _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
+            _ => flatten_into_attributes(&mut container, &mut path, value, &mut 0)?,
         }
     }
     Ok(container)
@@ -228,7 +239,7 @@ impl<'m> EventSplitter<'m> {
         if let Some(type_name) = self.find_separate_type(key, value) {
             // A separate indicator, so that a victim event naming the same server does not hold this value back.
             let mut indicator = new_unit(UnitKind::Attribute, type_name, self.marking);
-            add_leaves(&mut indicator, path, value, &mut self.key_bytes)?;
+            flatten_into_attributes(&mut indicator, path, value, &mut self.key_bytes)?;
             self.others.push(indicator);
         } else if key == TAGS && value.members().next().is_some() {
             self.others.extend(build_tag_units(path, value, self.marking)?);
@@ -237,9 +248,9 @@ impl<'m> EventSplitter<'m> {
                 self.national.kind = UnitKind::Attribute;
                 self.national.type_name = TARGET.to_owned();
             }
-            add_leaves(&mut self.national, path, value, &mut self.key_bytes)?;
+            flatten_into_attributes(&mut self.national, path, value, &mut self.key_bytes)?;
         } else {
-            add_leaves(&mut self.main, path, value, &mut self.key_bytes)?;
+            flatten_into_attributes(&mut self.main, path, value, &mut self.key_bytes)?;
         }
         Ok(())
     }
@@ -306,7 +317,7 @@ fn build_tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Resu
     for (ordinal, tag) in (0..).zip(tags.members()) {
         let mut unit = new_unit(UnitKind::Tag, "tag", marking);
         path.push(PathStep::Ordinal(ordinal));
-        add_leaves(&mut unit, path, &tag, &mut key_bytes)?;
+        flatten_into_attributes(&mut unit, path, &tag, &mut key_bytes)?;
         path.pop();
         units.push(unit);
     }
@@ -317,7 +328,12 @@ fn build_tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Resu
 /// [1, {}]}` gives `a/0 = 1` and `a/1 = {}`: empty objects and arrays count as leaves, like scalars. `path` leads
 /// to `value`, and `key_bytes` sums the sizes of all added paths. Fails if that sum or the unit grows beyond its
 /// limit.
-fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &mut usize) -> Result<(), ParseError> {
+fn flatten_into_attributes(
+    unit: &mut Unit,
+    path: &mut Path,
+    value: &Value<'_>,
+    key_bytes: &mut usize,
+) -> Result<(), ParseError> {
     let count_before = unit.attributes.len();
 
     // Descend into the children. `leaf` is the text to store if there turn out to be none.
@@ -326,7 +342,7 @@ fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &m
         Kind::Object(members) => {
             for (key, member) in members {
                 path.push(PathStep::Key(key.as_ref().into()));
-                add_leaves(unit, path, member, key_bytes)?;
+                flatten_into_attributes(unit, path, member, key_bytes)?;
                 path.pop();
             }
             "{}"
@@ -334,7 +350,7 @@ fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &m
         Kind::Array(_) | Kind::Long(_) => {
             for (ordinal, member) in (0..).zip(value.members()) {
                 path.push(PathStep::Ordinal(ordinal));
-                add_leaves(unit, path, &member, key_bytes)?;
+                flatten_into_attributes(unit, path, &member, key_bytes)?;
                 path.pop();
             }
             "[]"

@@ -79,7 +79,7 @@ pub(super) fn read_member_labels(
 /// Says whom a list member identifies, such as an attacker or a victim.
 fn find_member_role(member: &Value<'_>, model: MispModel, parent: &ListContext<'_>) -> Option<IdentifierRole> {
     match model {
-        MispModel::Object => parent.attack_targets.role_of_object(member),
+        MispModel::Object => parent.attack_targets.infer_object_role(member),
         MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
         _ => None,
     }
@@ -113,7 +113,7 @@ fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> Identifier
     let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
     let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
     let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&fold_case_and_spaces(&tag))).max();
-    combine_with_tagged_role(by_type.max(around.attack_targets.role_of_attribute(around.element, attribute)), stated)
+    combine_with_tagged_role(by_type.max(around.attack_targets.infer_attribute_role(around.element, attribute)), stated)
 }
 
 /// Whether MISP itself keeps an element from other servers, whatever its distribution.

@@ -22,16 +22,7 @@ pub(super) struct GeneralisedValues<'u> {
 
 impl<'u> GeneralisedValues<'u> {
     pub(super) fn from_unit(unit: &'u Unit) -> Self {
-        let mut by_path = BTreeMap::new();
-        let mut value: &[PathStep] = &[];
-        for attribute in &unit.attributes {
-            match attribute.coarser_of() {
-                None => value = &attribute.path,
-                // The most precise form comes first.
-                Some((path, form)) if path != value => drop(by_path.entry(path).or_insert(form)),
-                Some(_) => {}
-            }
-        }
+        let by_path = find_most_precise_forms(unit);
 
         let of_value = |path: &&'u [PathStep]| match path.split_last() {
             Some((PathStep::Key(field), element)) if field == "value" => Some(element),
@@ -102,6 +93,21 @@ impl<'u> GeneralisedValues<'u> {
 }
 
 const ANONYMISED: &str = "\"anonymised\"";
+
+/// Maps the path of each withheld value to the most precise generalised form that the unit has of it.
+fn find_most_precise_forms(unit: &Unit) -> BTreeMap<&[PathStep], CoarserForm> {
+    let mut by_path = BTreeMap::new();
+    let mut last_disclosed: &[PathStep] = &[];
+    for attribute in &unit.attributes {
+        match attribute.coarser_of() {
+            None => last_disclosed = &attribute.path,
+            // The most precise form comes first.
+            Some((path, form)) if path != last_disclosed => drop(by_path.entry(path).or_insert(form)),
+            Some(_) => {}
+        }
+    }
+    by_path
+}
 
 fn add_generalised_tag(
     document: &mut DocumentBuilder,

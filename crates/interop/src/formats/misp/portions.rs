@@ -98,15 +98,14 @@ impl PortionPlan {
         let is_wrapped = is_wrapped(view.units());
         let mut event_units = Units::default();
         let mut event_bytes = 0;
-        let mut has_strange_number = false;
+        let mut has_out_of_range_number = false;
         let mut elements = ElementSizes::default();
         let mut placements = Vec::new();
 
         // Find the element that each unit belongs to, and measure the elements.
         for (unit_index, unit) in (0..).zip(view.units().iter()) {
-            // On the way, note any number that does not fit an `f64`.
-            has_strange_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
-            let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
+            has_out_of_range_number |= contains_out_of_range_number(&unit);
+            let bytes = estimate_unit_bytes(&unit);
 
             let Some((list, step)) = locate_unit(&unit, is_wrapped)? else {
                 // The unit is in no element, so it belongs to the event itself.
@@ -120,13 +119,8 @@ impl PortionPlan {
 
         // Grow the budget, so that the repeated event-level fields are at most half of a portion.
         let portions = assign_portions(&elements.sizes, budget.max(event_bytes));
-
-        // Turn each (element, unit) pair into (portion, unit), and sort to bring each portion's units together.
-        for (place, _) in &mut placements {
-            *place = portions.get(*place as usize).copied().unwrap_or_default();
-        }
-        placements.sort_unstable();
-        Ok(Self { is_wrapped, event_units, placements, has_out_of_range_number: has_strange_number })
+        let placements = group_units_by_portion(placements, &portions);
+        Ok(Self { is_wrapped, event_units, placements, has_out_of_range_number })
     }
 
     /// The number of portions, at least one.
@@ -147,6 +141,24 @@ impl PortionPlan {
             placed.take_while(|(unit_portion, _)| *unit_portion == portion).map(|(_, number)| *number as usize);
         build_event_document(view, self.is_wrapped, self.event_units.iter().chain(view.units().at(numbers)))
     }
+}
+
+/// Estimates the memory that a unit takes in a rebuilt document.
+fn estimate_unit_bytes(unit: &Unit) -> usize {
+    unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum()
+}
+
+fn contains_out_of_range_number(unit: &Unit) -> bool {
+    unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value))
+}
+
+/// Turns each (element, unit) pair into (portion, unit), and sorts to bring each portion's units together.
+fn group_units_by_portion(mut placements: Vec<(u32, u32)>, portion_by_element: &[u32]) -> Vec<(u32, u32)> {
+    for (place, _) in &mut placements {
+        *place = portion_by_element.get(*place as usize).copied().unwrap_or_default();
+    }
+    placements.sort_unstable();
+    placements
 }
 
 /// The portion of each element. Lists follow each other, and elements of one stay in their order.

@@ -30,19 +30,24 @@ impl ReferencedLabels {
         let mut referenced = Self::default();
         collect_referenced_uuids(event.element, &mut referenced.referenced_uuids);
         if !referenced.referenced_uuids.is_empty() {
-            referenced.add_members(event)?;
+            referenced.record_referenced_member_labels(event)?;
         }
         Ok(referenced)
     }
 
-    fn add_members(&mut self, around: &ListContext<'_>) -> Result<(), ParseError> {
+    fn record_referenced_member_labels(&mut self, around: &ListContext<'_>) -> Result<(), ParseError> {
         for (key, field) in around.element.fields() {
             let Some(model) = MispModel::from_list_key(key) else { continue };
             for member in field.members() {
                 let member = &*member;
                 // Discard warnings, because the main traversal reports them.
                 let labels = read_member_labels(member, model, "", around, &mut Vec::new())?;
-                self.add_members(&ListContext { element: member, labels: &labels, event: None, ..*around })?;
+                self.record_referenced_member_labels(&ListContext {
+                    element: member,
+                    labels: &labels,
+                    event: None,
+                    ..*around
+                })?;
                 if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.referenced_uuids.contains(uuid)) {
                     let known = self.labels.entry(uuid).or_default();
                     *known = known.merge(&labels);

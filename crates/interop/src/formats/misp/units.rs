@@ -351,14 +351,17 @@ impl EventSplitter {
             self.add_fields(&element)?;
             self.path.pop();
 
-            // A direct child of the event is complete now. Close all units but the event's own (the container), and
-            // restart the count of path bytes, which is limited for each such child.
             if parent.unit == CONTAINER {
-                self.finished_units.extend(self.open.drain(CONTAINER + 1..));
-                self.paths_done = self.paths;
+                self.finish_top_level_element();
             }
         }
         Ok(())
+    }
+
+    /// Closes all units but the container, and restarts the count of path bytes, which is limited for each element.
+    fn finish_top_level_element(&mut self) {
+        self.finished_units.extend(self.open.drain(CONTAINER + 1..));
+        self.paths_done = self.paths;
     }
 
     /// Counts a list member that is not an element, and refuses an event with too many.
@@ -436,20 +439,26 @@ impl EventSplitter {
         place: &'static str,
         outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
-        let named = self.unknown.len();
-        if named <= UNKNOWN_FIELDS_NAMED_MAX
-            && !is_empty_value(member)
-            && self.unknown.insert((place, escape_for_display(key)))
-        {
-            self.warnings.push(if named < UNKNOWN_FIELDS_NAMED_MAX {
-                Warning::UnknownField { field: escape_for_display(key), place }
-            } else {
-                Warning::MoreUnknownFields
-            });
+        if !is_empty_value(member) {
+            self.warn_about_unknown_field(key, place);
         }
 
         let inside = labels::read_nested_labels(member, "field", outer.labels, &mut self.warnings)?;
         self.add_local_field(member, key, &CurrentElement { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
+    }
+
+    /// Warns once for each key and place. Beyond a limit, one last warning stands for all others.
+    fn warn_about_unknown_field(&mut self, key: &str, place: &'static str) {
+        let named = self.unknown.len();
+        if named > UNKNOWN_FIELDS_NAMED_MAX || !self.unknown.insert((place, escape_for_display(key))) {
+            return;
+        }
+
+        self.warnings.push(if named < UNKNOWN_FIELDS_NAMED_MAX {
+            Warning::UnknownField { field: escape_for_display(key), place }
+        } else {
+            Warning::MoreUnknownFields
+        });
     }
 
     fn open_unit(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {

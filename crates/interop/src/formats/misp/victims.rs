@@ -45,7 +45,7 @@ impl AttackTargets {
     }
 
     /// The identifier role that applies to a whole object, if it implies one.
-    pub(super) fn role_of_object(&self, object: &Value<'_>) -> Option<IdentifierRole> {
+    pub(super) fn infer_object_role(&self, object: &Value<'_>) -> Option<IdentifierRole> {
         let name = read_text_field(object, "name");
         let is_victim =
             OF_VICTIMS.contains(&name.as_str()) || OF_SOMEBODY.contains(&name.as_str()) && self.contains(object);
@@ -63,20 +63,13 @@ impl AttackTargets {
     }
 
     /// The identifier role implied by an attribute's relation to its object and by references to it.
-    pub(super) fn role_of_attribute(&self, parent: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
+    pub(super) fn infer_attribute_role(&self, parent: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
         // Skip long names, which match no template and would be decoded again for each attribute.
         let object = parent.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
         let object = object.unwrap_or_default().into_owned();
         let relation = read_text_field(attribute, "object_relation");
-        let folded_relation = relation.to_ascii_lowercase();
-        let type_name = read_text_field(attribute, "type");
 
-        let names_host = matches!(type_name.as_str(), "domain" | "domain|ip" | "hostname|port");
-        if folded_relation.starts_with("victim")
-            || folded_relation.starts_with("targeted")
-            || VICTIMS_IN_OBJECTS.contains(&(object.as_str(), relation.as_str()))
-            || (names_host || could_be_personal(&type_name)) && self.contains(attribute)
-        {
+        if is_victim_relation(&object, &relation) || (can_identify_victim(attribute) && self.contains(attribute)) {
             return IdentifierRole::Victim;
         }
 
@@ -84,6 +77,18 @@ impl AttackTargets {
         let is_about_person = !relation.is_empty() && OF_PERSONS.contains(&object.as_str());
         if is_about_person { IdentifierRole::Unknown } else { IdentifierRole::Attacker }
     }
+}
+
+/// Whether an attribute with this `relation` to an object of this `template` holds a victim's identifier.
+fn is_victim_relation(template: &str, relation: &str) -> bool {
+    let folded = relation.to_ascii_lowercase();
+    folded.starts_with("victim") || folded.starts_with("targeted") || VICTIMS_IN_OBJECTS.contains(&(template, relation))
+}
+
+/// Whether an attribute's type names a host or a person.
+fn can_identify_victim(attribute: &Value<'_>) -> bool {
+    let type_name = read_text_field(attribute, "type");
+    matches!(type_name.as_str(), "domain" | "domain|ip" | "hostname|port") || could_be_personal(&type_name)
 }
 
 /// Upper bound for the template names below, even with every letter escaped.
@@ -137,7 +142,11 @@ mod tests {
     #[test]
     fn an_object_says_whose_its_identifiers_are() {
         let check = |json: &str, expected| {
-            assert_eq!(AttackTargets::default().role_of_object(&parse(json.as_bytes()).unwrap()), expected, "{json}");
+            assert_eq!(
+                AttackTargets::default().infer_object_role(&parse(json.as_bytes()).unwrap()),
+                expected,
+                "{json}"
+            );
         };
         check(r#"{"name":"victim"}"#, Some(IdentifierRole::Victim));
         check(r#"{"name":"target-system"}"#, Some(IdentifierRole::Victim));
@@ -156,7 +165,11 @@ mod tests {
             let attribute = format!(r#"{{"type":"text","object_relation":"{relation}"}}"#);
             let around = parse(object.as_bytes()).unwrap();
             let inside = parse(attribute.as_bytes()).unwrap();
-            assert_eq!(AttackTargets::default().role_of_attribute(&around, &inside), expected, "{object} {attribute}");
+            assert_eq!(
+                AttackTargets::default().infer_attribute_role(&around, &inside),
+                expected,
+                "{object} {attribute}"
+            );
         };
         check("ddos", "ip-dst", IdentifierRole::Victim);
         check("ddos", "ip-src", IdentifierRole::Attacker);
@@ -180,7 +193,7 @@ mod tests {
             let attacked = AttackTargets::from_event(&parse(event.as_bytes()).unwrap());
             let has = |digit: &str| {
                 let host = serde_json::json!({ "uuid": uuid(digit), "type": "domain" }).to_string();
-                attacked.role_of_attribute(&parse(b"{}").unwrap(), &parse(host.as_bytes()).unwrap())
+                attacked.infer_attribute_role(&parse(b"{}").unwrap(), &parse(host.as_bytes()).unwrap())
             };
             (has("2"), has("3"))
         };

@@ -92,12 +92,20 @@ fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, re
         "TLP:CLEAR requires the public sharing group (Max UUID)",
     );
 
-    // Each reserved id has a fixed name, which no other group may use.
-    for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
-        match (applies, group.has_text_at("name", name)) {
-            (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),
-            (true, false) => report.add_violation("6.1.41", group, format!("this group must have the name `{name}`")),
-            _ => {}
-        }
+    check_reserved_group_name(group, "Public", is_public, report);
+    check_reserved_group_name(group, "No sharing allowed", is_nobody, report);
+}
+
+/// Checks that a group has a reserved `name` exactly if it has the id for which the name is reserved.
+fn check_reserved_group_name(
+    group: &LocatedValue<'_>,
+    name: &str,
+    has_reserved_id: bool,
+    report: &mut ValidationReport,
+) {
+    match (has_reserved_id, group.has_text_at("name", name)) {
+        (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),
+        (true, false) => report.add_violation("6.1.41", group, format!("this group must have the name `{name}`")),
+        _ => {}
     }
 }

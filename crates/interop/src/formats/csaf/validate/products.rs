@@ -203,26 +203,9 @@ fn check_branch_nesting(
 /// reported under the number of its test in the CSAF standard.
 fn check_version_range_syntax(name: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = name.text();
+    let Some(constraints) = extract_version_constraints(&text) else { return };
 
-    // Strip `vers:TYPE/`, if present, to get the constraints.
-    let constraints = match text.strip_prefix("vers:").map(|rest| rest.split_once('/')) {
-        // A wildcard has no constraints to check.
-        Some(Some((_, "*") | ("", "all"))) => return,
-
-        // These two types allow only the wildcard. The empty text fails the check below.
-        Some(Some(("all" | "none", _))) => "",
-        Some(typed) => typed.unwrap_or_default().1,
-        None => &text,
-    };
-
-    // A constraint is an optional comparison sign followed by a version.
-    let is_constraint = |constraint: &str| {
-        let version = [">=", "<=", "!=", ">", "<", "="].iter().find_map(|sign| constraint.strip_prefix(sign));
-        let version = version.unwrap_or(constraint);
-        !version.is_empty() && !version.contains(|c: char| c.is_whitespace() || "<>=*/".contains(c))
-    };
-
-    let is_valid = constraints.split('|').all(is_constraint);
+    let is_valid = constraints.split('|').all(is_version_constraint);
     report.add_violation_unless(
         is_valid,
         "6.1.50",
@@ -233,6 +216,24 @@ fn check_version_range_syntax(name: &LocatedValue<'_>, report: &mut ValidationRe
     // `2.0` and `=2.0` are well-formed, but name one version instead of a range.
     let is_single = is_valid && !constraints.contains(['|', '<', '>', '!']);
     report.add_violation_unless(!is_single, "6.1.59", name, "a single version needs the category product_version");
+}
+
+/// Strips `vers:TYPE/` from a version range, if present. Returns `None` for a wildcard, which has no constraints.
+fn extract_version_constraints(range: &str) -> Option<&str> {
+    let Some(typed) = range.strip_prefix("vers:") else { return Some(range) };
+    match typed.split_once('/').unwrap_or_default() {
+        (_, "*") | ("", "all") => None,
+        // These two types allow only the wildcard. The empty text is not a valid constraint.
+        ("all" | "none", _) => Some(""),
+        (_, constraints) => Some(constraints),
+    }
+}
+
+/// Whether a text is an optional comparison sign followed by a version.
+fn is_version_constraint(constraint: &str) -> bool {
+    let version = [">=", "<=", "!=", ">", "<", "="].iter().find_map(|sign| constraint.strip_prefix(sign));
+    let version = version.unwrap_or(constraint);
+    !version.is_empty() && !version.contains(|c: char| c.is_whitespace() || "<>=*/".contains(c))
 }
 
 /// Checks the package URLs, file hashes, and model, serial and stock numbers that identify a product.

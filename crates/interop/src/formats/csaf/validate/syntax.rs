@@ -122,23 +122,41 @@ fn is_licence(word: &str) -> bool {
     is_licence_id(word) && (!is_reference || word.starts_with("LicenseRef-") && !word.ends_with('+'))
 }
 
-pub(super) fn is_licence_expression(text: &str) -> bool {
-    let spaced = text.replace('(', " ( ").replace(')', " ) ");
-    let mut depth = 0_usize;
-    let mut wants_licence = true;
-    let mut may_have_exception = false;
+/// The last token that was read from a licence expression.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LicenceToken {
+    /// `AND`, `OR`, `(` or the start of the text, after which an operand must follow.
+    Operator,
+    /// A licence, which may get an exception.
+    Licence,
+    /// An exception or `)`.
+    OperandEnd,
+}
 
+/// Whether a text has the syntax of an SPDX licence expression, such as `(MIT OR Apache-2.0) AND ISC`.
+pub(super) fn is_licence_expression(text: &str) -> bool {
+    use LicenceToken::{Licence, OperandEnd, Operator};
+
+    let spaced = text.replace('(', " ( ").replace(')', " ) ");
     let mut words = spaced.split_whitespace();
+    let mut last = Operator;
     while let Some(word) = words.next() {
-        let follows_licence = std::mem::take(&mut may_have_exception);
-        match (word, wants_licence) {
-            ("(", true) => depth += 1,
-            (")", false) if depth > 0 => depth -= 1,
-            ("AND" | "and" | "OR" | "or", false) => wants_licence = true,
-            ("WITH" | "with", false) if follows_licence && words.next().is_some_and(is_licence) => {}
-            (licence, true) if is_licence(licence) => (wants_licence, may_have_exception) = (false, true),
+        last = match (last, word) {
+            (Operator, "(") | (Licence | OperandEnd, "AND" | "and" | "OR" | "or") => Operator,
+            (Operator, _) if is_licence(word) => Licence,
+            (Licence, "WITH" | "with") if words.next().is_some_and(is_licence) => OperandEnd,
+            (Licence | OperandEnd, ")") => OperandEnd,
             _ => return false,
-        }
+        };
     }
-    depth == 0 && !wants_licence
+    last != Operator && has_balanced_parentheses(text)
+}
+
+fn has_balanced_parentheses(text: &str) -> bool {
+    let final_depth = text.chars().try_fold(0_usize, |depth, character| match character {
+        '(' => Some(depth + 1),
+        ')' => depth.checked_sub(1),
+        _ => Some(depth),
+    });
+    final_depth == Some(0)
 }

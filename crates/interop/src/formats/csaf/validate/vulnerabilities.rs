@@ -126,15 +126,27 @@ fn check_and_collect_statuses<'a>(
 /// is not affected) and involvements (what each party has done). Each violation is reported under the number of its
 /// test in the standard. `tree` expands product groups to their products.
 fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
-    // Every remediation and flag must say which products it is about.
+    check_statements_name_products(vulnerability, report);
+    check_one_flag_per_product(vulnerability, tree, report);
+    check_unique_involvements(vulnerability, report);
+}
+
+/// Checks that every remediation and flag says which products it is about.
+fn check_statements_name_products(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     for (test, path) in [("6.1.29", "remediations/*"), ("6.1.32", "flags/*")] {
         for statement in vulnerability.find_all(path) {
             let names_any = statement.has_path("product_ids") || statement.has_path("group_ids");
             report.add_violation_unless(names_any, test, &statement, "needs `product_ids` or `group_ids`");
         }
     }
+}
 
-    // A product may have only one flag, whether it is named directly or through a group.
+/// Checks that a product has only one flag, whether it is named directly or through a group.
+fn check_one_flag_per_product<'a>(
+    vulnerability: &LocatedValue<'a>,
+    tree: &ProductGroups<'a>,
+    report: &mut ValidationReport,
+) {
     let mut flagged = ProductIds::new();
     for flag in vulnerability.find_all("flags/*") {
         let products = tree.resolve_products(&flag);
@@ -146,8 +158,10 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
         );
         flagged.extend(products);
     }
+}
 
-    // A party may have only one entry for each date. Dates are parsed, so that their spelling does not matter.
+/// Checks that a party has only one entry for each date, however the date is spelled.
+fn check_unique_involvements(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     let mut seen = HashSet::new();
     for involvement in vulnerability.find_all("involvements/*") {
         let Some(date) = parse_timestamp(&involvement.text_at("date")) else { continue };
@@ -248,15 +262,15 @@ fn check_remediations<'a>(
     for remediation in vulnerability.find_all("remediations/*") {
         let Some(category) = find_remediation_category(&remediation) else { continue };
 
-        // Compare the category with each product's status and earlier categories, then remember it for later ones.
-        let mut fits_others = true;
-        let mut fits_status = true;
-        for product in tree.resolve_products(&remediation) {
-            fits_status &= !statuses.get(&product).is_some_and(|status| status.contradicts_remediation(category));
+        let products = tree.resolve_products(&remediation);
+        let mut product_statuses = products.iter().filter_map(|product| statuses.get(product));
+        let fits_status = !product_statuses.any(|status| status.contradicts_remediation(category));
 
-            let earlier = categories_by_product.entry(product).or_default();
-            fits_others &= !earlier.iter().any(|other| are_contradictory(category, other));
-            earlier.insert(category);
+        // Compare the category with the products' earlier ones, then remember it for later ones.
+        let mut earlier = products.iter().filter_map(|product| categories_by_product.get(product)).flatten();
+        let fits_others = !earlier.any(|other| are_contradictory(category, other));
+        for product in products {
+            categories_by_product.entry(product).or_default().insert(category);
         }
 
         // Report once for the remediation, however many products conflict. The numbers name tests of the standard.

@@ -19,7 +19,7 @@ impl EventSummary {
         let label = match labels::read_element_labels(event, "event", &StatedHandling::default(), &mut Vec::new()) {
             Ok(handling) if handling.held.is_none() => match handling.tlp {
                 Some(tlp) => StatedLabel::Tag(tlp),
-                None => find_tlp_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
+                None => find_strictest_tlp_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
             },
             _ => StatedLabel::Unreadable,
         };
@@ -79,26 +79,28 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
 
     // If the level changes, remember the old one for the event's members. Those at level 0 are never widened.
-    let replaced_level = match summary.distribution {
-        Some(level) if level > 0 && distribution.is_some() => Some(level),
-        _ => None,
-    };
+    let replaced_level = summary.distribution.filter(|level| *level > 0 && distribution.is_some());
 
     // Edits must come in document order, so missing fields are added first, at the start of the event.
     prepend_missing_fields(event, amendment, tag.as_deref(), splice);
 
     // Then edit the fields that the event already has.
     for (key, value) in fields {
-        match (key.as_ref(), amendment.timestamp, &tag, distribution) {
-            ("timestamp", Some(timestamp), ..) => splice.replace(value.raw, &format!("\"{timestamp}\"")),
-            ("Tag", _, Some(tag), _) => prepend_tag(value, tag, splice),
-            ("distribution", .., Some(level)) => splice.replace(value.raw, &format!("\"{level}\"")),
+        if key == "timestamp"
+            && let Some(timestamp) = amendment.timestamp
+        {
+            splice.replace(value.raw, &format!("\"{timestamp}\""));
+        } else if key == "Tag"
+            && let Some(tag) = &tag
+        {
+            prepend_tag(value, tag, splice);
+        } else if key == "distribution"
+            && let Some(level) = distribution
+        {
+            splice.replace(value.raw, &format!("\"{level}\""));
+        } else if let Some(level) = replaced_level {
             // Members that only repeat the event's old level follow it to the new one.
-            _ => {
-                if let Some(level) = replaced_level {
-                    set_repeated_distribution_to_inherit(key, value, level, splice);
-                }
-            }
+            set_repeated_distribution_to_inherit(key, value, level, splice);
         }
     }
 }
@@ -145,10 +147,10 @@ fn read_distribution_level(element: &Value<'_>) -> Option<u8> {
 }
 
 /// The strictest TLP level mentioned in the free text of an element or its children.
-fn find_tlp_in_texts(element: &Value<'_>) -> Option<Tlp> {
+fn find_strictest_tlp_in_texts(element: &Value<'_>) -> Option<Tlp> {
     let is_prose = element.text_at("type").is_some_and(|name| name == "comment" || name == "text");
     let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
     let own = keys.filter_map(|key| signs::in_text(&element.get(key)?.text()?).tlp);
     let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));
-    own.chain(lists.flat_map(Value::members).filter_map(|member| find_tlp_in_texts(&member))).max()
+    own.chain(lists.flat_map(Value::members).filter_map(|member| find_strictest_tlp_in_texts(&member))).max()
 }

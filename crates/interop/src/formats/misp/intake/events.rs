@@ -50,7 +50,7 @@ fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
         return fail_at_value("it is an event index entry, without the event's content", hint, document);
     }
 
-    // If it is no event at all, say what it is instead.
+    // If it is not an event at all, say what it is instead.
     if let Err(error) = require_single_event(document) {
         return match &document.kind {
             Kind::Scalar => fail_at_value(&not_misp_error("it is a single value").to_string(), EXPORT_HINT, document),

@@ -76,34 +76,56 @@ impl PendingEdits {
             return;
         }
 
-        // First shift the text right by the total inserted length, so that writing never overtakes reading.
+        let mut rewriter = InPlaceRewriter::new(text, self.inserted.len());
+        let mut inserted = self.inserted.as_bytes();
+        for edit in self.list {
+            let (replacement, rest) = inserted.split_at(edit.inserted as usize);
+            rewriter.copy_original_until(edit.start);
+            rewriter.replace_next_bytes(edit.removed as usize, replacement);
+            inserted = rest;
+        }
+        rewriter.finish();
+    }
+}
+
+/// Rewrites a text from left to right within its own buffer.
+struct InPlaceRewriter<'t> {
+    text: &'t mut Vec<u8>,
+    /// Where the original text begins in the buffer.
+    shift: usize,
+    /// An offset into the original text.
+    read: usize,
+    /// An offset into the result.
+    written: usize,
+}
+
+impl<'t> InPlaceRewriter<'t> {
+    /// Moves the text right by `shift`, the total length to insert, so that writing never overtakes reading.
+    fn new(text: &'t mut Vec<u8>, shift: usize) -> Self {
         let length = text.len();
-        let shift = self.inserted.len();
         text.reserve_exact(shift + "[]".len()); // The caller may wrap the result in brackets.
         text.resize(length + shift, 0);
         text.copy_within(..length, shift);
+        Self { text, shift, read: 0, written: 0 }
+    }
 
-        // `read` is an offset into the original text, and `written` one into the result.
-        let mut read = 0;
-        let mut written = 0;
-        let mut inserted = self.inserted.as_bytes();
-        for edit in self.list {
-            // Copy the unchanged text before the edit.
-            text.copy_within(read + shift..edit.start + shift, written);
-            written += edit.start - read;
+    fn copy_original_until(&mut self, end: usize) {
+        self.text.copy_within(self.read + self.shift..end + self.shift, self.written);
+        self.written += end - self.read;
+        self.read = end;
+    }
 
-            // Write the replacement, and skip what it replaces.
-            let (replacement, rest) = inserted.split_at(edit.inserted as usize);
-            for (target, byte) in text.iter_mut().skip(written).zip(replacement) {
-                *target = *byte;
-            }
-            inserted = rest;
-            written += replacement.len();
-            read = edit.start + edit.removed as usize;
+    fn replace_next_bytes(&mut self, count: usize, replacement: &[u8]) {
+        for (target, byte) in self.text.iter_mut().skip(self.written).zip(replacement) {
+            *target = *byte;
         }
+        self.written += replacement.len();
+        self.read += count;
+    }
 
-        // Copy the text after the last edit, and cut off the spare room.
-        text.copy_within(read + shift.., written);
-        text.truncate(written + length - read);
+    /// Copies the text after the last edit, and cuts off the spare room.
+    fn finish(mut self) {
+        self.copy_original_until(self.text.len() - self.shift);
+        self.text.truncate(self.written);
     }
 }

@@ -2,9 +2,6 @@
 //! cluster is embedded in each tagged element, so that it is marked at least as strictly. Related custom clusters are embedded next
 //! to it, without a tag.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
-
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value as Json, json};
 use thiserror::Error;
@@ -13,19 +10,12 @@ use super::annotations::{resolve_creator, restore_lowered_distribution};
 use super::fields::uuid_of;
 use super::galaxies::{TAG_PREFIX, copy_standalone};
 use super::number::derive_v8_uuid;
-use super::revision::{contains_text, for_each_element};
 use super::tree::{copy_selected_non_null_fields, scalar_to_string};
-use super::values::strip_event_wrapper;
-use super::{
-    ElementKind, Fields, Organisation, Revision, ServedEvent, is_true, members, members_mut, number_of, portable_uuid,
-};
-use crate::formats::format::ParseError;
-use crate::formats::misp::labels::tag_names;
-use crate::values::json::{Value, parse_large};
+use super::{ElementKind, Fields, Organisation, ServedEvent, is_true, members, members_mut, number_of, portable_uuid};
 use crate::values::labelling::is_stricter_than_green;
 
-const GALAXY: &str = ElementKind::Galaxy.key();
-const CLUSTER: &str = ElementKind::Cluster.key();
+pub(super) const GALAXY: &str = ElementKind::Galaxy.key();
+pub(super) const CLUSTER: &str = ElementKind::Cluster.key();
 const ELEMENTS: &str = "GalaxyElement";
 const RELATIONS: &str = "GalaxyClusterRelation";
 /// The field and value that distinguish a related cluster from one that the element is tagged with.
@@ -33,8 +23,6 @@ const RELATED: (&str, &str) = ("relationship_type", "related-cluster");
 
 /// Maximum size of a cluster, five times that of the largest in MISP's default galaxies.
 const CLUSTER_BYTES_MAX: usize = 512 << 10;
-/// Size limit for embedded cluster copies in an event. Beyond it, each further cluster is attached only once.
-const COPIES_BYTES_MAX: usize = 4 << 20;
 
 const GALAXY_FIELDS: [&str; 8] =
     ["uuid", "name", "type", "description", "version", "icon", "namespace", "kill_chain_order"];
@@ -151,7 +139,7 @@ impl CustomCluster {
     }
 
     /// Reads a custom cluster. Returns `None` for MISP's built-in clusters, whose tags contain a name and not a UUID.
-    fn from_fields(galaxy: &Fields, fields: Fields) -> Option<Self> {
+    pub(super) fn from_fields(galaxy: &Fields, fields: Fields) -> Option<Self> {
         let uuid = uuid_of(&fields)?;
         let tag = scalar_to_string(fields.get("tag_name"));
         uuid_of(galaxy)?;
@@ -178,7 +166,7 @@ impl CustomCluster {
 
     /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
     /// restricted clusters and relations yield nothing.
-    fn shareable_relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
+    pub(super) fn shareable_relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
         let own = if is_true(self.fields.get("published")) { shareable_distribution(&self.fields) } else { None };
         members(&self.fields, RELATIONS).filter_map(move |relation| {
             let target =
@@ -188,7 +176,7 @@ impl CustomCluster {
     }
 
     /// A copy marked as the target of a relation with distribution `level`.
-    fn to_related_copy(&self, level: &str) -> Self {
+    pub(super) fn to_related_copy(&self, level: &str) -> Self {
         let mut related = self.clone();
         related.fields.insert(RELATED.0.into(), RELATED.1.into());
         if self.distribution() == "3" {
@@ -197,7 +185,7 @@ impl CustomCluster {
         related
     }
 
-    fn is_relation_target(&self) -> bool {
+    pub(super) fn is_relation_target(&self) -> bool {
         scalar_to_string(self.fields.get(RELATED.0)) == RELATED.1
     }
 
@@ -225,19 +213,28 @@ impl CustomCluster {
     }
 
     /// Adds the cluster to `galaxies`, unless they contain this version or a newer one.
-    fn insert_if_absent_or_newer(&self, galaxies: &mut Vec<Fields>) {
-        let is_same = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
-        let known =
-            galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_same(cluster));
-        if let Some(known) = known {
-            if read_cluster_version(known) < self.version {
-                // Keep the analyst data, which MISP pushes separately from its cluster.
-                known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
-                known.extend(self.fields.clone());
-            }
-            return;
+    pub(super) fn insert_if_absent_or_newer(&self, galaxies: &mut Vec<Fields>) {
+        let known = galaxies
+            .iter_mut()
+            .flat_map(|galaxy| members_mut(galaxy, CLUSTER))
+            .find(|cluster| uuid_of(cluster) == Some(self.uuid));
+        match known {
+            Some(known) => self.overwrite_older_copy(known),
+            None => self.append_to_own_galaxy(galaxies),
         }
+    }
 
+    /// Replaces the fields of `known`, a copy of this cluster, if it has an older version.
+    fn overwrite_older_copy(&self, known: &mut Fields) {
+        if read_cluster_version(known) < self.version {
+            // Keep the analyst data, which MISP pushes separately from its cluster.
+            known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
+            known.extend(self.fields.clone());
+        }
+    }
+
+    /// Appends the cluster to its galaxy, which is added if `galaxies` lack it.
+    fn append_to_own_galaxy(&self, galaxies: &mut Vec<Fields>) {
         let own = galaxies.iter_mut().find(|galaxy| uuid_of(galaxy) == uuid_of(&self.galaxy));
         match own.and_then(|galaxy| galaxy.get_mut(CLUSTER)?.as_array_mut()) {
             Some(clusters) => clusters.push(self.fields.clone().into()),
@@ -276,122 +273,6 @@ impl ServedEvent {
     }
 }
 
-/// Finds the newest pushed cluster by the name of its tag, or by its UUID.
-pub type PushedClusters<'p> = &'p dyn Fn(&str) -> Option<Arc<CustomCluster>>;
-
-impl Revision {
-    /// Synchronises a document's clusters with its tags. Each tag gets the newest cluster that was pushed or that the element had
-    /// in the `earlier` version. Removing a tag removes its cluster and the related clusters.
-    ///
-    /// # Errors
-    /// Fails if the document is not strict JSON.
-    pub fn attach_clusters(
-        &mut self,
-        document: &[u8],
-        earlier: Option<&[u8]>,
-        pushed: PushedClusters<'_>,
-    ) -> Result<(), ParseError> {
-        let mut attached = match earlier {
-            Some(earlier) if contains_text(earlier, CLUSTER) => find_attached_clusters(earlier)?,
-            _ => AttachedClusters::new(),
-        };
-        if attached.is_empty() && !contains_text(document, TAG_PREFIX) {
-            return Ok(());
-        }
-
-        let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
-        for_each_taggable(document, &mut |(kind, uuid), element| {
-            let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
-            if let Some(galaxies) = embedder.build_updated_galaxies(element, &earlier_clusters) {
-                self.update(kind, uuid, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
-            }
-        })
-    }
-}
-
-/// The custom clusters that each element has because of its tags or their relations.
-type AttachedClusters = HashMap<(ElementKind, ObjectUuid), Vec<CustomCluster>>;
-
-fn find_attached_clusters(document: &[u8]) -> Result<AttachedClusters, ParseError> {
-    let mut attached = AttachedClusters::new();
-    for_each_taggable(document, &mut |key, element| {
-        let tags: Vec<String> = tag_names(element).collect();
-        for galaxy in read_galaxies(element).unwrap_or_default() {
-            let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_relation_target();
-            attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
-        }
-    })?;
-    Ok(attached)
-}
-
-/// Embeds clusters in the elements of one event, within [`COPIES_BYTES_MAX`].
-struct ClusterEmbedder<'p> {
-    pushed: PushedClusters<'p>,
-    /// The size of the copies so far.
-    bytes: usize,
-    /// The clusters that some element has already.
-    embedded: HashSet<ObjectUuid>,
-    /// Caches the look-ups of relation targets.
-    targets: HashMap<ObjectUuid, Option<Arc<CustomCluster>>>,
-}
-
-impl ClusterEmbedder<'_> {
-    /// Returns an element's galaxies with the clusters of its tags embedded, if that changes them.
-    fn build_updated_galaxies(&mut self, element: &Value<'_>, earlier: &[CustomCluster]) -> Option<Vec<Fields>> {
-        let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
-        if tags.is_empty() && earlier.is_empty() {
-            return None;
-        }
-
-        let original = read_galaxies(element)?;
-        let mut galaxies = original.clone();
-        self.sync_clusters_with_tags(&tags, earlier, &mut galaxies);
-        self.embed_related(&tags, earlier, &mut galaxies);
-        (galaxies != original).then_some(galaxies)
-    }
-
-    /// Gives an element's `galaxies` the newest cluster for each of its `tags`, and removes its other `earlier` clusters.
-    fn sync_clusters_with_tags(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
-        for cluster in earlier {
-            if tags.contains(&cluster.tag) && !cluster.is_relation_target() {
-                cluster.insert_if_absent_or_newer(galaxies);
-            } else {
-                remove_cluster(galaxies, cluster);
-            }
-        }
-
-        for tag in tags {
-            let Some(cluster) = (self.pushed)(tag) else { continue };
-            let is_first_copy = self.embedded.insert(cluster.uuid);
-            let is_update = earlier.iter().any(|known| known.uuid == cluster.uuid);
-            if is_first_copy || is_update || self.bytes < COPIES_BYTES_MAX {
-                self.bytes += cluster.bytes;
-                cluster.insert_if_absent_or_newer(galaxies);
-            }
-        }
-    }
-
-    /// Adds the clusters that the tagged ones in `galaxies` relate to.
-    fn embed_related(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
-        let tagged = galaxies.iter().flat_map(custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
-        let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.shareable_relations())).collect();
-
-        for (target, level) in relations {
-            let pushed_copy = self.targets.entry(target).or_insert_with(|| (self.pushed)(&target.hyphenated()));
-            let earlier_copy = earlier.iter().find(|cluster| cluster.uuid == target);
-            let is_first_copy = self.embedded.insert(target);
-            if is_first_copy || earlier_copy.is_some() || self.bytes < COPIES_BYTES_MAX {
-                // Both copies are offered, and the newer one stays.
-                let copies = earlier_copy.into_iter().chain(pushed_copy.as_deref());
-                for cluster in copies.filter(|cluster| !tags.contains(&cluster.tag)) {
-                    self.bytes += cluster.bytes;
-                    cluster.to_related_copy(&level).insert_if_absent_or_newer(galaxies);
-                }
-            }
-        }
-    }
-}
-
 /// Reads one relation of a pushed `cluster`.
 fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) -> Json {
     // MISP gives relations no UUID, and a hub needs one to find their marking again.
@@ -405,47 +286,12 @@ fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) 
     Json::from(relation)
 }
 
-fn custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> {
-    members(galaxy, CLUSTER).filter_map(|cluster| CustomCluster::from_fields(galaxy, cluster.clone()))
-}
-
 /// The distribution of a cluster or relation, if nothing keeps it within the community.
 fn shareable_distribution(element: &Fields) -> Option<String> {
     let is_restricted = is_true(element.get("local"))
         || members(element, "Tag").any(|tag| is_stricter_than_green(&scalar_to_string(tag.get("name"))));
     Some(scalar_to_string(element.get("distribution")))
         .filter(|level| !is_restricted && ["2", "3"].contains(&level.as_str()))
-}
-
-/// Visits the event and each of its attributes.
-fn for_each_taggable(
-    document: &[u8],
-    visit: &mut dyn FnMut((ElementKind, ObjectUuid), &Value<'_>),
-) -> Result<(), ParseError> {
-    let document = parse_large(document)?;
-    visit((ElementKind::Event, ObjectUuid([0; 16])), strip_event_wrapper(&document));
-    for_each_element(strip_event_wrapper(&document), &mut |_, key, element| {
-        if key.0 == ElementKind::Attribute {
-            visit(key, element);
-        }
-    });
-    Ok(())
-}
-
-/// The element's galaxies; `None` if `Galaxy` is not a list of objects.
-fn read_galaxies(element: &Value<'_>) -> Option<Vec<Fields>> {
-    match element.get(GALAXY).filter(|list| list.raw != "null") {
-        Some(list) => serde_json::from_str(list.raw).ok(),
-        None => Some(Vec::new()),
-    }
-}
-
-fn remove_cluster(galaxies: &mut Vec<Fields>, cluster: &CustomCluster) {
-    galaxies.retain_mut(|galaxy| {
-        let Some(clusters) = galaxy.get_mut(CLUSTER).and_then(Json::as_array_mut) else { return true };
-        clusters.retain(|other| other.as_object().and_then(uuid_of) != Some(cluster.uuid));
-        !clusters.is_empty()
-    });
 }
 
 fn read_cluster_version(cluster: &Fields) -> u64 {

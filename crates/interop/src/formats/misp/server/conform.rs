@@ -9,7 +9,7 @@ mod tests;
 
 use serde_json::{Value, json};
 
-use super::fields::parse_integer;
+use super::fields::{parse_integer, text_field};
 use super::{Fields, is_true, members_mut};
 use crate::formats::misp::types::{default_category, is_category};
 use crate::values::timestamps;
@@ -226,17 +226,9 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
 
 /// Gives an attribute a type and a category that MISP knows.
 fn repair_type_and_category(attribute: &mut Fields) {
-    let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
-    let stated = text("type");
-    let has_category = is_category(text("category"));
-
-    let is_usable = |name: &str| {
-        default_category(name).is_some() && (name != "datetime" || timestamps::is_portable_iso_8601(text("value")))
-    };
-    let replacement = (!is_usable(stated)).then(|| {
-        let spellings = [stated.trim().to_lowercase(), stated.trim().to_uppercase()];
-        spellings.into_iter().find(|name| is_usable(name)).unwrap_or_else(|| "other".to_owned())
-    });
+    let stated = text_field(attribute, "type");
+    let has_category = is_category(text_field(attribute, "category"));
+    let replacement = choose_replacement_type(stated, text_field(attribute, "value"));
     let category = default_category(replacement.as_deref().unwrap_or(stated));
 
     if let Some(type_name) = replacement {
@@ -245,6 +237,22 @@ fn repair_type_and_category(attribute: &mut Fields) {
     if !has_category {
         replace_field(attribute, "category", category.map(Value::from));
     }
+}
+
+/// Chooses another spelling of an unusable attribute type, or else `other`. Returns `None` if `stated` is usable.
+fn choose_replacement_type(stated: &str, value: &str) -> Option<String> {
+    if is_usable_type(stated, value) {
+        return None;
+    }
+
+    let spellings = [stated.trim().to_lowercase(), stated.trim().to_uppercase()];
+    let usable = spellings.into_iter().find(|name| is_usable_type(name, value));
+    Some(usable.unwrap_or_else(|| "other".to_owned()))
+}
+
+/// Whether MISP knows an attribute type, and clients can parse `value` as one.
+fn is_usable_type(name: &str, value: &str) -> bool {
+    default_category(name).is_some() && (name != "datetime" || timestamps::is_portable_iso_8601(value))
 }
 
 fn replace_field(element: &mut Fields, key: &str, value: Option<Value>) {

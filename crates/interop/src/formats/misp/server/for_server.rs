@@ -89,13 +89,16 @@ fn add_required_template_fields(object: &mut Fields) {
     );
 }
 
-pub(super) fn collect_groups(element: &Fields, groups: &mut GroupDescriptions) {
+pub(super) fn collect_sharing_group_descriptions(element: &Fields, groups: &mut GroupDescriptions) {
     if let Some(group) = element.get("SharingGroup").filter(|group| group.get("name").is_some())
         && let Some(uuid) = group.as_object().and_then(uuid_of)
     {
         groups.entry(GroupId(portable_uuid(&uuid).0)).or_insert_with(|| group.clone());
     }
-    DELETABLE.iter().flat_map(|list| members(element, list)).for_each(|member| collect_groups(member, groups));
+    DELETABLE
+        .iter()
+        .flat_map(|list| members(element, list))
+        .for_each(|member| collect_sharing_group_descriptions(member, groups));
 }
 
 struct GroupRestorer<'r> {

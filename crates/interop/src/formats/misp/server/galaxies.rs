@@ -35,6 +35,21 @@ struct Galaxy {
     clusters: BTreeMap<ObjectUuid, Fields>,
 }
 
+impl Galaxy {
+    /// Copies a cluster of `event` into this galaxy, unless it is there already. Returns the number of bytes added.
+    fn add_cluster_if_new(&mut self, galaxy_uuid: &ObjectUuid, event: &ServedEvent, cluster: &Fields) -> usize {
+        let Some(uuid) = uuid_of(cluster).filter(|uuid| !self.clusters.contains_key(uuid)) else { return 0 };
+
+        // Link the cluster to the numeric id that its galaxy has on this server.
+        let mut fields = copy_standalone(event, cluster, &uuid, &[]);
+        fields.insert("galaxy_id".into(), number_of(galaxy_uuid).to_string().into());
+
+        let bytes = json!(fields).to_string().len();
+        self.clusters.insert(uuid, fields);
+        bytes
+    }
+}
+
 impl Galaxies {
     /// Gathers one galaxy, with the clusters that the events use.
     pub fn only(wanted: EventName) -> Self {
@@ -71,19 +86,10 @@ impl Galaxies {
         });
 
         // Clusters are listed only when a single galaxy is requested.
-        if self.wanted.is_none() {
-            return;
-        }
-        for cluster in members(galaxy, CLUSTERS) {
-            let Some(cluster_uuid) = uuid_of(cluster) else { continue };
-            known.clusters.entry(cluster_uuid).or_insert_with(|| {
-                let mut fields = copy_standalone(event, cluster, &cluster_uuid, &[]);
-
-                // Link the cluster to the numeric id that its galaxy has on this server.
-                fields.insert("galaxy_id".into(), number_of(&uuid).to_string().into());
-                self.len += json!(fields).to_string().len();
-                fields
-            });
+        if self.wanted.is_some() {
+            for cluster in members(galaxy, CLUSTERS) {
+                self.len += known.add_cluster_if_new(&uuid, event, cluster);
+            }
         }
     }
 

@@ -131,36 +131,37 @@ impl EventHistory {
 
         // The outline is flat: an object's inner elements follow it directly. So the last outer one is their parent.
         let mut object = None;
-        for OutlineElement { uuid, list, is_inner, has_file, timestamp } in outline.elements() {
-            let parent = if is_inner { object } else { None };
-            object = parent.or(Some(uuid));
-
-            // MISP ignores an element whose timestamp has not advanced.
-            let earlier = self.elements.get(&uuid);
-            let timestamp = match earlier {
-                Some(earlier) => timestamp.max(earlier.timestamp.saturating_add(1)),
-                None => timestamp,
-            };
-
-            let element = ElementHistory {
-                list,
-                parent,
-                timestamp,
-                // A dummy hash, so that any content in a later version counts as a change.
-                content: Some(0),
-                seen_in: self.versions,
-                changed_in: version.0,
-                level: None,
-                has_file: has_file || earlier.is_some_and(|earlier| earlier.has_file),
-                was_deleted: earlier.is_some_and(|earlier| earlier.was_deleted),
-                tags: Vec::new(),
-                template: None,
-            };
-            self.elements.insert(uuid, element);
+        for element in outline.elements() {
+            let parent = if element.is_inner { object } else { None };
+            object = parent.or(Some(element.uuid));
+            self.record_outline_element(element, parent, version);
         }
 
         // Mark as deleted what earlier versions had and this one lacks.
         self.record_removals(version);
+    }
+
+    /// Records an element of a withdrawn `version`, whose content is no longer known.
+    fn record_outline_element(&mut self, element: OutlineElement, parent: Option<ObjectUuid>, version: ObjectVersion) {
+        let mut history = ElementHistory {
+            list: element.list,
+            parent,
+            timestamp: element.timestamp,
+            // A dummy hash, so that any content in a later version counts as a change.
+            content: Some(0),
+            seen_in: self.versions,
+            changed_in: version.0,
+            has_file: element.has_file,
+            ..ElementHistory::default()
+        };
+
+        if let Some(earlier) = self.elements.get(&element.uuid) {
+            // MISP ignores an element whose timestamp has not advanced.
+            history.timestamp = element.timestamp.max(earlier.timestamp.saturating_add(1));
+            history.has_file |= earlier.has_file;
+            history.was_deleted = earlier.was_deleted;
+        }
+        self.elements.insert(element.uuid, history);
     }
 
     fn record_removals(&mut self, version: ObjectVersion) {

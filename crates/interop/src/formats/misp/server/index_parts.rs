@@ -36,7 +36,7 @@ impl IndexEntry {
         // No served creator has this UUID, so the event is locked exactly if it names its creator.
         let nobody = Organisation { uuid: ObjectUuid([u8::MAX; 16]), name: String::new() };
         let context = ServerContext { host: &nobody, creator: &nobody, published: UnixSeconds(0) };
-        let Self { event, attribute_tags, others } = EventPortions::new(view, context)?.index_entry()?;
+        let Self { event, attribute_tags, others } = EventPortions::new(view, context)?.build_index_entry()?;
 
         let is_stored = |key: &str| !OF_SERVER.contains(&key) && (key != "Orgc" || is_true(event.get("locked")));
         let fields = FIELDS.map(|key| if is_stored(key) { event.get(key).map(Value::to_string) } else { None });

@@ -320,16 +320,10 @@ impl EventMerger {
         self.out.write_key(key);
         self.out.write_opening_bracket('[');
 
-        // Write each stored member, taking its update out of `incoming`. A large event keeps its members compressed
-        // in `packed` instead of `old`.
-        for stored in old.and_then(Value::as_slice).unwrap_or_default() {
-            self.merge_member(stored, &mut incoming, &served, shown);
-        }
-        if let Some(packed) = packed {
-            packed.stored.for_each_compressed_member(key, &mut |text| {
-                self.merge_member(&reparse_with_list_members(text), &mut incoming, &served, shown)
-            });
-        }
+        // Write each stored member, taking its update out of `incoming`.
+        for_each_stored_member(key, old, packed, &mut |stored| {
+            self.merge_member(stored, &mut incoming, &served, shown)
+        });
 
         // What is left of the update matches no stored element, and is appended.
         for text in incoming.into_new_members(&served) {
@@ -380,17 +374,24 @@ impl EventMerger {
         self.out.write_closing_bracket(']');
     }
 
-    fn merge_element(&mut self, versions: ElementVersions<'_, '_>) {
+    /// Chooses the timestamp of a merged element. Returns `None` if the update is stale.
+    fn choose_new_timestamp(&self, versions: ElementVersions<'_, '_>) -> Option<u64> {
         let ElementVersions { old, new, shown } = versions;
         let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
         let known = read_timestamp(old).max(shown_time).unwrap_or(0);
-        let time = match read_timestamp(new) {
+        match read_timestamp(new) {
             // Timestamps count seconds, and MISP does not advance them for every change.
             Some(sent) if sent == known && shown.is_to_server => Some(sent),
             Some(sent) if sent <= known => None,
             // MISP servers accept a changed element only if its timestamp is newer.
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
-        };
+        }
+    }
+
+    /// Writes an element merged with its update. A stale update can change only the element's children.
+    fn merge_element(&mut self, versions: ElementVersions<'_, '_>) {
+        let ElementVersions { old, new, .. } = versions;
+        let time = self.choose_new_timestamp(versions);
 
         if time.is_none() && !new.fields().any(|(key, _)| is_element_list(key)) {
             return self.out.write_value(old.raw);
@@ -419,6 +420,21 @@ impl EventMerger {
             self.out.write_key(key);
             self.out.write_array(tags);
         }
+    }
+}
+
+/// Visits the stored members of the list `key`. A large event keeps them compressed in `packed` instead of `list`.
+fn for_each_stored_member(
+    key: &str,
+    list: Option<&Value<'_>>,
+    packed: Option<PackedMembers<'_>>,
+    visit: &mut dyn FnMut(&Value<'_>),
+) {
+    for member in list.and_then(Value::as_slice).unwrap_or_default() {
+        visit(member);
+    }
+    if let Some(packed) = packed {
+        packed.stored.for_each_compressed_member(key, &mut |text| visit(&reparse_with_list_members(text)));
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod annotation_event;
 mod annotations;
+mod cluster_embedding;
 mod clusters;
 mod conform;
 mod contribution;
@@ -66,7 +67,8 @@ use markings::EventLabels;
 pub use crate::values::timestamps::in_seconds;
 pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event};
 pub use annotations::{Annotation, AnnotationError, AnnotationTarget, Annotator, NewAnnotation, new_annotation_event};
-pub use clusters::{ClusterError, CustomCluster, PushedClusters};
+pub use cluster_embedding::PushedClusters;
+pub use clusters::{ClusterError, CustomCluster};
 pub use contribution::{Contribution, Creator};
 pub use criteria::{
     IndexFeature, IndexSelection, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingCriteria, SortKey,
@@ -147,7 +149,7 @@ impl ServedEvent {
     ) -> Result<Self, RebuildError> {
         let fields = parse_event_fields(document)?;
         let mut groups = served_event::GroupDescriptions::new();
-        for_server::collect_groups(&fields, &mut groups);
+        for_server::collect_sharing_group_descriptions(&fields, &mut groups);
 
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete_event_fields(context, share.version, &markings);

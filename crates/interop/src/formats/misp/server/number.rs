@@ -77,7 +77,7 @@ pub(super) fn derive_v8_uuid(parts: &[&[u8]]) -> ObjectUuid {
     ObjectUuid(uuid::Builder::from_custom_bytes(bytes).into_uuid().into_bytes())
 }
 
-/// Like `derived_uuid`, but version 4, for elements that are stored and shared. MISP drops version 8 UUIDs.
+/// Like [`derive_v8_uuid`], but version 4, for elements that are stored and shared. MISP drops version 8 UUIDs.
 pub(super) fn derive_v4_uuid(parts: &[&[u8]]) -> ObjectUuid {
     ObjectUuid(uuid::Builder::from_random_bytes(derive_v8_uuid(parts).0).into_uuid().into_bytes())
 }

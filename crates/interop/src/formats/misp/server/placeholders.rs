@@ -40,7 +40,7 @@ impl ServedEvent {
             format_utc_date(timestamp.parse().unwrap_or_default())
         );
 
-        // In MISP, the id "0" means none, and distribution "5" means "same as the event". The notice is no
+        // In MISP, the id "0" means none, and distribution "5" means "same as the event". The notice is not an
         // indicator, so it is neither used for detection (`to_ids`) nor correlated with other events.
         let attribute = json!({
             "id": number_of(&uuid).to_string(),

@@ -100,7 +100,7 @@ impl EventPortions {
     }
 
     /// The event's entry in the index. The values of a large list add only their number to it, so they are not rebuilt.
-    pub(super) fn index_entry(&self) -> Result<IndexEntry, RebuildError> {
+    pub(super) fn build_index_entry(&self) -> Result<IndexEntry, RebuildError> {
         if !self.is_one() && self.has_only_bare_attributes() {
             return Ok(IndexEntry::from(&self.metadata()?));
         }

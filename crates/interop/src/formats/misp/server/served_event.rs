@@ -33,7 +33,7 @@ impl ServedEvent {
         &self.markings.get_for_attribute_or_object(uuid_of(element).as_ref()).marking
     }
 
-    /// The strictest combination of all markings in the event.
+    /// The strictest combination of the markings of all elements in the event.
     pub(crate) fn strictest_marking(&self) -> Marking {
         let nameless = self.markings.without_uuid.marking.clone();
         self.markings.distinct.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))

@@ -9,7 +9,7 @@ use super::values::{strip_event_wrapper, uuid_of};
 use crate::formats::format::ParseError;
 use crate::formats::misp::victims::AttackTargets;
 use crate::formats::misp::wrapper::WRAPPER;
-use crate::values::json::parse_large;
+use crate::values::json::{Value, parse_large};
 
 const LISTS: [ElementList; 2] = [ElementList::Attributes, ElementList::Objects];
 
@@ -39,6 +39,12 @@ pub struct EventMember<'a> {
     pub text: &'a str,
 }
 
+impl<'a> EventMember<'a> {
+    fn from_value(list: ElementList, member: &Value<'a>) -> Self {
+        Self { list, names_target: AttackTargets::object_names_target(member), uuid: uuid_of(member), text: member.raw }
+    }
+}
+
 impl<'a> SplitEvent<'a> {
     /// Splits the JSON of a MISP event into its members (attributes and objects) and the rest, called the outline,
     /// so that members can be handled one by one. Each keeps its exact text. Returns `None` if [`join_event`] could
@@ -59,14 +65,7 @@ impl<'a> SplitEvent<'a> {
                 Some(list) if value.is_array() => {
                     // An empty list marks where the members belong.
                     outline.write_field(key, "[]");
-                    members.extend(value.members().map(|member| EventMember {
-                        list,
-
-                        // Whether it names another element as an attack's target, and so as a possible victim.
-                        names_target: AttackTargets::object_names_target(&member),
-                        uuid: uuid_of(&member),
-                        text: member.raw,
-                    }));
+                    members.extend(value.members().map(|member| EventMember::from_value(list, &member)));
                 }
 
                 // `Attribute` or `Object` is not a list, so the event is malformed.

@@ -130,7 +130,7 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
         // Content of HTTP, TLS and SMTP.
         "url" => build_url_signatures(value),
         "user-agent" => {
-            let options = format!("http.user_agent; {}", format_whole_match(value, CaseMatch::Exact)?);
+            let options = format!("http.user_agent; {}", format_anchored_match(value, CaseMatch::Exact)?);
             Some(vec![RuleSignature::new_outgoing("http", "user agent", options)])
         }
         "ja3-fingerprint-md5" => Some(vec![build_ja3_signature(value)?]),
@@ -150,7 +150,7 @@ fn build_resolution_signatures(value: &str) -> Option<Vec<RuleSignature>> {
 
 /// Detects a file by its name in mail, and also in HTTP unless its type says that it is an attachment.
 fn build_file_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
-    let options = format!("file.name; {}", format_whole_match(value, CaseMatch::Any)?);
+    let options = format!("file.name; {}", format_anchored_match(value, CaseMatch::Any)?);
     let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
     let web = RuleSignature::new("http any any -> any any", "file", options);
     Some(if type_name == "filename" { vec![web, mail] } else { vec![mail] })
@@ -201,18 +201,7 @@ enum SubdomainMatch {
 /// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
 fn build_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
     let name = normalise_host_name(value)?;
-    let match_options = |buffer: &str, case: CaseMatch| {
-        Some(match names {
-            SubdomainMatch::Alone => format!("{buffer}; {}", format_whole_match(&name, case)?),
-            SubdomainMatch::AndBelow => {
-                format!(
-                    "{buffer}; dotprefix; {}{}endswith; ",
-                    format_content_option(format!(".{name}").as_bytes())?,
-                    case.to_rule_option()
-                )
-            }
-        })
-    };
+    let match_options = |buffer: &str, case: CaseMatch| format_host_name_match(buffer, &name, names, case);
 
     Some(vec![
         RuleSignature::new("dns any any -> any any", "question for", match_options("dns.query", CaseMatch::Any)?),
@@ -220,6 +209,17 @@ fn build_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<RuleS
         // Suricata lower-cases `http.host` itself, and rejects `nocase` for it.
         RuleSignature::new_outgoing("http", "HTTP to", match_options("http.host", CaseMatch::Exact)?),
     ])
+}
+
+/// Options that match a host name in one of Suricata's buffers, such as `dns.query`.
+fn format_host_name_match(buffer: &str, name: &str, names: SubdomainMatch, case: CaseMatch) -> Option<String> {
+    if names == SubdomainMatch::Alone {
+        let options = format_anchored_match(name, case)?;
+        return Some(format!("{buffer}; {options}"));
+    }
+
+    let suffix = format_content_option(format!(".{name}").as_bytes())?;
+    Some(format!("{buffer}; dotprefix; {suffix}{}endswith; ", case.to_rule_option()))
 }
 
 /// Validates a DNS name and converts it to lower case.
@@ -253,7 +253,7 @@ fn build_url_signatures(value: &str) -> Option<Vec<RuleSignature>> {
     }
 
     // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
-    let host_options = format_whole_match(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
+    let host_options = format_anchored_match(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
     let options = format!("http.host; {host_options}http.uri.raw; {}", format_content_option(path.as_bytes())?);
     Some(vec![RuleSignature::new_outgoing("http", "URL", options)])
 }
@@ -289,7 +289,7 @@ impl CaseMatch {
 }
 
 /// Options that match the whole buffer, or only its start if `text` is too long.
-fn format_whole_match(text: &str, case: CaseMatch) -> Option<String> {
+fn format_anchored_match(text: &str, case: CaseMatch) -> Option<String> {
     let end = if text.len() <= CONTENT_BYTES_MAX { "endswith; " } else { "" };
     Some(format!("{}{}startswith; {end}", format_content_option(text.as_bytes())?, case.to_rule_option()))
 }

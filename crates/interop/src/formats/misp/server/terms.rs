@@ -161,18 +161,12 @@ impl TermPatterns {
     }
 
     fn add(&mut self, text: &str, mode: MatchMode) -> Result<(), CriteriaError> {
-        let is_observable = matches!(mode, MatchMode::Observable | MatchMode::ObservableOrPart);
         let folded = text.trim().to_lowercase();
-        let pattern = || if is_observable { clean_and_refang(&folded) } else { folded.clone() };
-        match mode {
-            MatchMode::Part | MatchMode::ObservableOrPart => {
-                self.wildcards.push(split_at_wildcards(&format!("%{}%", pattern())))
-            }
-            _ if has_wildcard(&folded, is_observable) => self.wildcards.push(split_at_wildcards(&pattern())),
-            _ => {}
+        if let Some(pattern) = build_wildcard_pattern(&folded, mode) {
+            self.wildcards.push(split_at_wildcards(&pattern));
         }
 
-        if is_observable {
+        if matches!(mode, MatchMode::Observable | MatchMode::ObservableOrPart) {
             self.exact.insert(Observable::parse_possibly_composite(text).to_string().to_lowercase());
         }
         self.has_number |= folded.parse::<u64>().is_ok();
@@ -189,6 +183,16 @@ impl TermPatterns {
 
     fn matches(&self, value: &str) -> bool {
         self.exact.contains(value) || self.wildcards.iter().any(|pieces| matches_wildcard_pattern(pieces, value))
+    }
+}
+
+/// Builds the pattern with `%` that a lower-case term stands for. Returns `None` if the term matches only exactly.
+fn build_wildcard_pattern(term: &str, mode: MatchMode) -> Option<String> {
+    match mode {
+        MatchMode::Whole => has_wildcard(term, false).then(|| term.to_owned()),
+        MatchMode::Observable => has_wildcard(term, true).then(|| clean_and_refang(term)),
+        MatchMode::Part => Some(format!("%{term}%")),
+        MatchMode::ObservableOrPart => Some(format!("%{}%", clean_and_refang(term))),
     }
 }
 

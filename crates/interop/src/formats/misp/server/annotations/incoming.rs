@@ -55,6 +55,14 @@ impl Annotator<'_> {
             _ => format_without_offset(self.now.0).into(),
         }
     }
+
+    /// Sets a proposal's time, state and organisation. Only a MISP server may state its own in `input`.
+    fn set_proposal_metadata(&self, fields: &mut Fields, input: &Fields) {
+        let timestamp = scalar_to_string(self.read_server_only_field(input, "timestamp")).parse().unwrap_or(self.now.0);
+        fields.insert("timestamp".into(), timestamp.to_string().into());
+        fields.insert("deleted".into(), super::is_true(self.read_server_only_field(input, "deleted")).into());
+        fields.insert("Org".into(), resolve_creator(self.read_server_only_field(input, "Org"), self.organisation));
+    }
 }
 
 /// An incoming annotation.
@@ -146,24 +154,15 @@ impl NewAnnotation {
         reject_restricted_proposal_distribution(input, attribute)?;
         let mut fields = read_proposed_fields(input, attribute)?;
 
-        // Add the fields that the hub sets itself. Only a MISP server may state its own time and organisation.
-        let timestamp =
-            scalar_to_string(annotator.read_server_only_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
-        let assigned_fields = [
-            ("uuid", read_uuid_or_fallback(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
-            // 0 proposes a new attribute, and 1 a change. The real id is local to the source; others only test for 0.
-            ("old_id", u8::from(attribute.is_some()).to_string().into()),
-            ("timestamp", timestamp.to_string().into()),
-            ("deleted", super::is_true(annotator.read_server_only_field(input, "deleted")).into()),
-            ("Org", resolve_creator(annotator.read_server_only_field(input, "Org"), annotator.organisation)),
-        ];
-        fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        // A change has the UUID of the attribute that it applies to.
+        let stated_uuid = read_uuid_or_fallback(attribute.unwrap_or(input), fallback_uuid)?;
+        fields.insert("uuid".into(), stated_uuid.hyphenated().into());
 
-        // A change names the attribute that it applies to.
-        if let Some(attribute) = attribute
-            && let Some(uuid) = attribute.get("uuid")
-        {
-            fields.insert("old_uuid".to_owned(), uuid.clone());
+        // 0 proposes a new attribute, and 1 a change. The real id is local to the source; others only test for 0.
+        fields.insert("old_id".into(), u8::from(attribute.is_some()).to_string().into());
+        annotator.set_proposal_metadata(&mut fields, input);
+        if let Some(uuid) = attribute.and_then(|attribute| attribute.get("uuid")) {
+            fields.insert("old_uuid".into(), uuid.clone());
         }
 
         let kind = ElementKind::Proposal;

@@ -41,6 +41,28 @@ pub(super) struct AttributeCriteria {
     pub(super) last_seen: TimeFilter,
 }
 
+/// The filters on an attribute's value and on all of its texts.
+struct TextFilters {
+    value: Option<FilterTerms>,
+    anywhere: Option<FilterTerms>,
+}
+
+impl TextFilters {
+    fn read(query: &Fields, value_mode: MatchMode) -> Result<Self, CriteriaError> {
+        const VALUE: [&str; 2] = ["value", "attribute"];
+        let value = read_terms(query, &VALUE, value_mode)?;
+
+        // If `searchall` is a flag beside `value`, the value may occur in any text field.
+        if is_true(query.get("searchall")) && value.is_some() {
+            return Ok(Self { value: None, anywhere: read_terms(query, &VALUE, MatchMode::ObservableOrPart)? });
+        }
+
+        let enabled: Vec<&str> =
+            ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_parameter_enabled)).collect();
+        Ok(Self { value, anywhere: read_terms(query, &enabled, MatchMode::ObservableOrPart)? })
+    }
+}
+
 impl AttributeCriteria {
     /// Reads those parameters of a MISP search that filter attributes and objects, such as `type=domain`. `scope`
     /// says what the search returns, for example events or attributes, and `value_mode` how values are compared.
@@ -53,17 +75,7 @@ impl AttributeCriteria {
     ) -> Result<Self, CriteriaError> {
         let exact_terms = |name: &str| read_terms(query, &[name], MatchMode::Whole);
         let time_range = |name: &str| TimeFilter::read(query, &[name], now);
-        let mut value = read_terms(query, &["value", "attribute"], value_mode)?;
-
-        // Find the parameters whose terms may occur in any text field. If `searchall` is a flag beside `value`, the
-        // value becomes such a term instead of a filter of its own.
-        let full_text_parameters: Vec<&str> = if is_true(query.get("searchall")) && value.is_some() {
-            value = None;
-            vec!["value", "attribute"]
-        } else {
-            ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_parameter_enabled)).collect()
-        };
-        let anywhere = read_terms(query, &full_text_parameters, MatchMode::ObservableOrPart)?;
+        let TextFilters { value, anywhere } = TextFilters::read(query, value_mode)?;
 
         Ok(Self {
             scope,

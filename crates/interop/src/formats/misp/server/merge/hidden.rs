@@ -62,13 +62,7 @@ impl EventMerger {
             return self.out.write_value(old.raw);
         };
 
-        // Index the sent children. If a UUID is repeated, the first wins.
-        let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
-        for member in sent {
-            if let Some(uuid) = uuid_of(member) {
-                by_uuid.entry(uuid).or_insert(member);
-            }
-        }
+        let mut by_uuid = index_by_uuid(sent);
 
         // Write the stored children in their order, taking each one's update out of the index.
         self.out.write_opening_bracket('[');
@@ -80,12 +74,25 @@ impl EventMerger {
         }
 
         // Append the new children: those still in the index, once each, and those without a UUID.
-        let mut is_new = |member: &&Value<'_>| uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
-        sent.iter()
-            .filter(|member| is_new(member))
-            .for_each(|member| self.new_elements.write_with_uuids_and_timestamps(member, &mut self.out));
+        for member in sent {
+            let is_new = uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
+            if is_new {
+                self.new_elements.write_with_uuids_and_timestamps(member, &mut self.out);
+            }
+        }
         self.out.write_closing_bracket(']');
     }
+}
+
+/// Indexes the members of a list. If a UUID is repeated, the first wins.
+fn index_by_uuid<'v, 'a>(members: &'v [Value<'a>]) -> HashMap<ObjectUuid, &'v Value<'a>> {
+    let mut by_uuid = HashMap::with_capacity(members.len());
+    for member in members {
+        if let Some(uuid) = uuid_of(member) {
+            by_uuid.entry(uuid).or_insert(member);
+        }
+    }
+    by_uuid
 }
 
 /// Whether a hidden element's field survives an update.

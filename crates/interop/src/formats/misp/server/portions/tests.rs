@@ -48,7 +48,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
         let small = portions(view, room);
         assert_eq!(ServedEvent::joined(small.iter()).unwrap().as_ref(), Some(&event), "{place}, {room}");
         assert_eq!(IndexEntry::of(small.iter()).unwrap(), IndexEntry::from(&event), "{place}, {room}");
-        assert_eq!(small.index_entry().unwrap(), IndexEntry::from(&event), "{place}, {room}");
+        assert_eq!(small.build_index_entry().unwrap(), IndexEntry::from(&event), "{place}, {room}");
         let written: Value = serde_json::from_str(&written(&small)).unwrap();
         assert_eq!(written, event.clone().into_document(), "{place}, {room}");
         count = count.max(small.iter().count());
@@ -207,6 +207,6 @@ fn only_a_list_of_plain_attributes_is_indexed_without_rebuilding_them() {
         let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
         let list = portions(&view_of(&ParsedObject { object, warnings: Vec::new() }, &|_| true), 1);
         assert_eq!(list.has_only_bare_attributes(), is_plain, "{key}");
-        assert_eq!(list.index_entry().unwrap(), IndexEntry::of(list.iter()).unwrap(), "{key}");
+        assert_eq!(list.build_index_entry().unwrap(), IndexEntry::of(list.iter()).unwrap(), "{key}");
     }
 }
