@@ -18,8 +18,8 @@ pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
         .route("/v1/misp", get(handle_list))
         .route("/v1/misp/{name}", get(handle_status))
         .route("/v1/misp/{name}/test", post(handle_test))
-        .route("/v1/misp/{name}/pull", post(handle_pull))
-        .route("/v1/misp/{name}/push", post(handle_push))
+        .route("/v1/misp/{name}/pull", post(run_pull))
+        .route("/v1/misp/{name}/push", post(run_push))
         .route("/v1/misp/{name}/withdraw/{event}", post(handle_withdraw))
         .with_state(misp)
 }
@@ -29,21 +29,21 @@ async fn handle_list(State(misp): Misp) -> ApiResult<ConnectorList> {
 }
 
 async fn handle_status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
-    Ok(Json(misp.connectors().find(&name)?.status()?))
+    Ok(Json(misp.connectors().find(&name)?.load_status()?))
 }
 
 async fn handle_test(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
     Ok(Json(misp.connectors().find(&name)?.test_connection().await))
 }
 
-async fn handle_pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
+async fn run_pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
     Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Pull).await))
 }
 
 async fn handle_withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
-    Ok(Json(misp.connectors().find(&name)?.withdraw(&event).await?))
+    Ok(Json(misp.connectors().find(&name)?.empty_and_withdraw_event(&event).await?))
 }
 
-async fn handle_push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
+async fn run_push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
     Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Push).await))
 }

@@ -46,11 +46,9 @@ pub(crate) fn list_server_copies(
     let mut copies = Vec::new();
 
     // Servers that fetch from us. If one has fetched a later version, that has replaced the withdrawn content.
-    for (account, version) in events.accounts_with_copy(object)? {
-        copies.push(match version > withdrawn {
-            true => copy(&account, "emptied", AFTER_PULL),
-            false => copy(&account, "pending", &format!("the server's next pull empties the event; {AFTER_PULL}")),
-        });
+    for (account, version) in events.list_accounts_with_copy(object)? {
+        let (state, detail) = describe_pulled_copy(version, withdrawn);
+        copies.push(copy(&account, state, &detail));
     }
 
     // Servers that we push to. The record of the last push says whether the copy was taken back.
@@ -61,6 +59,15 @@ pub(crate) fn list_server_copies(
     }
 
     Ok(copies)
+}
+
+/// Returns the state of the copy on a server that last got the version `fetched`, and advice for the operator.
+fn describe_pulled_copy(fetched: ObjectVersion, withdrawn: ObjectVersion) -> (&'static str, String) {
+    if fetched > withdrawn {
+        ("emptied", AFTER_PULL.to_owned())
+    } else {
+        ("pending", format!("the server's next pull empties the event; {AFTER_PULL}"))
+    }
 }
 
 /// Returns the state of the copy on the server `name`, and advice for the operator.

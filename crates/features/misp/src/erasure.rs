@@ -17,7 +17,7 @@ use crate::reader::MispEventService;
 /// Cleans up after event versions were withdrawn or erased, so that their content does not live on in what the MISP
 /// API stores beside them: drafts, pushed clusters (such as threat actors), annotations (notes and proposals) and
 /// local tags.
-pub(crate) fn apply_removals(
+pub(crate) fn erase_data_of_removed_versions(
     events: &MispEventService,
     storage: &GatewayStorage,
     removals: &[RemovedVersion],
@@ -27,7 +27,7 @@ pub(crate) fn apply_removals(
         // The class is the reason for the withdrawal. For some, such as personal data, drafts must go even before
         // the erasure.
         let class = events.withdrawals.latest_withdrawal_class(&removal.uuid)?;
-        discard_drafts_if_erased(events, removal, class)?;
+        discard_erased_drafts_and_clusters(events, removal, class)?;
 
         // Annotations and local tags go only once no version of the event is left. Handle each such event once.
         let is_destroyed = removal.is_erased && removal.live_since.is_none();
@@ -35,7 +35,7 @@ pub(crate) fn apply_removals(
             && destroyed_events.insert(removal.uuid)
             && let Some(class) = class
         {
-            withdraw_annotations(events, &removal.uuid, class)?;
+            withdraw_and_destroy_annotations(events, &removal.uuid, class)?;
         }
     }
 
@@ -49,7 +49,7 @@ pub(crate) fn apply_removals(
 }
 
 /// Discards the drafts and pushed clusters of a version that is erased or awaits erasure.
-fn discard_drafts_if_erased(
+fn discard_erased_drafts_and_clusters(
     events: &MispEventService,
     removal: &RemovedVersion,
     class: Option<Class>,
@@ -67,11 +67,15 @@ fn discard_drafts_if_erased(
 }
 
 /// Withdraws local accounts' notes and proposals on a destroyed event. They are separate objects that quote the event.
-fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
+fn withdraw_and_destroy_annotations(
+    events: &MispEventService,
+    event: &ObjectUuid,
+    class: Class,
+) -> Result<(), ServiceError> {
     let contributions = &events.contributions;
     let hub = ObjectUuid(events.hub.id().0);
 
-    for entry in contributions.queue.annotation_entries_for_event(event)? {
+    for entry in contributions.queue.list_candidate_annotation_entries(event)? {
         let uuid = entry.contribution.event;
         let organisation = &entry.contribution.organisation;
         // The lookup can return false positives.
@@ -136,7 +140,7 @@ fn search_or_erase_pushed_clusters(
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
     for organisation in
-        events.clusters.organisations_with_cluster(|cluster| needle.is_in_document(cluster.to_json().as_bytes()))
+        events.clusters.find_organisations_with_cluster(|cluster| needle.is_in_document(cluster.to_json().as_bytes()))
     {
         if visit(SubjectDataItem::new("pushed cluster of organisation", organisation.hyphenated(), None))? {
             events.clusters.remove_organisation(&organisation);
@@ -154,7 +158,7 @@ fn search_or_erase_in_contribution(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let ContributionEntry { number, contribution } = entry;
+    let contribution = &entry.contribution;
 
     // Search the title, and as much of the document as can be read. A record of zero bytes has no document.
     let (document, is_complete) =
@@ -171,7 +175,18 @@ fn search_or_erase_in_contribution(
         Some(document) if can_redact => redact_queued_document(&contributions.publisher, None, &document, needle),
         _ => None,
     };
+    erase_contribution_if_selected(contributions, entry, redacted, visit)
+}
 
+/// Reports a matching contribution to `visit`, and erases the data if that returns `true`. `redacted` is its document
+/// without the data, if the rest can be kept.
+fn erase_contribution_if_selected(
+    contributions: &Contributions,
+    entry: &ContributionEntry,
+    redacted: Option<Vec<u8>>,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
+    let ContributionEntry { number, contribution } = entry;
     let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
     let should_erase = visit(item.with_rest_kept(redacted.is_some()))?;
     if !should_erase {

@@ -32,7 +32,7 @@ impl HubFeature for MispGateway {
             .event_service()
             .reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
             .for_kind_of_event(object);
-        let own = reader.find_own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
+        let own = reader.find_and_reconcile_own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // An object without a published contribution came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
         // Treat a colleague's hidden event as absent. Authors are exempt, so they can withdraw again with a stricter class.
@@ -49,9 +49,9 @@ impl HubFeature for MispGateway {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let clearing = self
-                .follower
-                .follow_removals(|removals| erasure::apply_removals(self.event_service(), &self.storage, removals));
+            let clearing = self.follower.follow_removals(|removals| {
+                erasure::erase_data_of_removed_versions(self.event_service(), &self.storage, removals)
+            });
             futures::future::join(self.connectors.run(stop.clone()), stop.run_until_cancelled(clearing)).await;
         })
     }

@@ -133,15 +133,15 @@ impl GatewayData for MispGateway {
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         erasure::search_or_erase_subject_data(self.event_service(), needle, visit)?;
-        self.connectors.all().try_for_each(|connector| connector.search_subject_data(needle, visit))
+        self.connectors.all().try_for_each(|connector| connector.search_or_erase_subject_data(needle, visit))
     }
 
     fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
-        let pulled = self.event_service().accounts_that_pulled(object)?.into_iter();
+        let pulled = self.event_service().list_accounts_that_pulled(object)?.into_iter();
         let mut recipients: Vec<_> =
             pulled.map(|name| SubjectDataRecipient { name, how: "pulled".to_owned() }).collect();
         for connector in self.connectors.all() {
-            recipients.extend(connector.recipient_if_pushed(object)?);
+            recipients.extend(connector.find_recipient_if_pushed(object)?);
         }
         Ok(recipients)
     }

@@ -60,7 +60,7 @@ impl PushedClusters {
         self.0.lock().remove(organisation);
     }
 
-    pub(crate) fn organisations_with_cluster(&self, accepts: impl Fn(&CustomCluster) -> bool) -> Vec<ObjectUuid> {
+    pub(crate) fn find_organisations_with_cluster(&self, accepts: impl Fn(&CustomCluster) -> bool) -> Vec<ObjectUuid> {
         let caches = self.0.lock();
         let holders = caches.iter().filter(|(_, cache)| cache.by_tag.values().any(|(_, cluster)| accepts(cluster)));
         holders.map(|(organisation, _)| *organisation).collect()

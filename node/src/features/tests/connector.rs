@@ -343,7 +343,7 @@ async fn what_is_at_home_there_is_published_once_and_the_rest_has_its_reason() {
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string().replace("1790000000", "1790000001"));
     bench.content().list[0].1 += 1;
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
-    let status = bench.connector.status().unwrap();
+    let status = bench.connector.load_status().unwrap();
     assert_eq!((status.outcomes["published"], status.outcomes["refused"], status.events.len()), (1, 2, 4));
     // Pulled events are not pushed back.
     assert!(bench.exchange(SyncDirection::Push).await.is_empty());

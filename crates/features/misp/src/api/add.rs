@@ -13,7 +13,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
-use super::saving::{NOT_SAVED, respond_with_saved_event, run_to_completion, save_submit_or_publish};
+use super::saving::{NOT_SAVED, respond_with_saved_event, save_submit_or_publish, spawn_and_delay_not_found};
 use super::upload::Upload;
 use super::{Api, ApiState, schemas};
 use crate::contributions::{ContributionEntry, ContributionStatus};
@@ -31,26 +31,27 @@ const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, an
 #[utoipa::path(
     post,
     path = "/events/add",
+    operation_id = "event",
     tag = "Events",
     request_body = Value,
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
-pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
+pub(super) async fn add_event(State(api): Api, upload: Upload) -> Result<Response> {
     let work = async move {
         let Upload { writer, is_brief, body, mut _permit, .. } = upload;
         if body.len() <= SMALL_BYTES_MAX {
             _permit = None;
         }
 
-        let pending = prepare_new_event(&api, &writer, body).await?;
+        let pending = parse_and_claim_new_event(&api, &writer, body).await?;
         let saved = save_submit_or_publish(&api, &writer, pending).await?;
         respond_with_saved_event(&api, &writer, saved, is_brief).await
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Parses a new event, checks that `writer` may use its UUID, and returns it locked and ready to save.
-async fn prepare_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
+async fn parse_and_claim_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
     let now = api.hub.now();
     let spare_uuid = random_uuid();
     let state = api.clone();
@@ -108,8 +109,8 @@ fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution
 
     // Beyond that, check only this organisation's earlier submissions. If another organisation's hidden event has
     // the UUID, an error would reveal that event.
-    let previous = match reader.find_own_contribution(EventName::Uuid(uuid))? {
-        Some(entry) => check_uuid_reuse(reader, entry, version)?,
+    let previous = match reader.find_and_reconcile_own_contribution(EventName::Uuid(uuid))? {
+        Some(entry) => authorise_uuid_reuse(reader, entry, version)?,
         None => None,
     };
 
@@ -138,13 +139,13 @@ fn attach_pushed_clusters(api: &ApiState, organisation: &ObjectUuid, document: V
 /// Checks that a new event may take the UUID of `entry`, an event that the caller's organisation submitted earlier.
 /// The usual case is an event that was withdrawn for a mistake and is now added again, corrected. Returns the
 /// earlier record if the new event replaces it in this way, and `None` if there is nothing to replace.
-fn check_uuid_reuse(
+fn authorise_uuid_reuse(
     reader: &EventReader<'_>,
     entry: ContributionEntry,
     version: ObjectVersion,
 ) -> Result<Option<crate::contributions::Contribution>> {
     let contributions = reader.contributions();
-    let withdrawn = contributions.withdrawn_version(&entry)?;
+    let withdrawn = contributions.find_withdrawn_version(&entry)?;
     let mut previous = entry.contribution;
 
     // Never overwrite a colleague's event that is hidden from the caller.

@@ -18,7 +18,7 @@ use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, run_to_completion, success_response};
+use super::saving::{prepare_and_save, spawn_and_delay_not_found, success_response};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::ids::parse_json_uuid;
@@ -40,11 +40,16 @@ type AnalystDataVersions = BTreeMap<String, BTreeMap<String, String>>;
 #[utoipa::path(
     method(get, post),
     path = "/analyst_data/indexMinimal",
+    operation_id = "versions",
     tag = "Analyst data",
     request_body = schemas::CreatorFilter,
     responses((status = 200, description = "Times by type and UUID.", body = Value))
 )]
-pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<AnalystDataVersions>> {
+pub(super) async fn list_modification_times(
+    State(api): Api,
+    caller: Caller,
+    params: MispParams,
+) -> Result<Json<AnalystDataVersions>> {
     let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
     let work = move |reader: &EventReader<'_>| {
         let rules = params::as_value_list(&rules).iter().filter_map(Value::as_str);
@@ -53,10 +58,7 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams
         let mut versions = AnalystDataVersions::new();
         let reader = reader.for_redistribution();
         reader.for_each_annotation(ListingScope::Published, &|kind, _| kind.is_analyst_data(), &mut |annotation| {
-            let names = ["name", "uuid"]
-                .map(|key| annotation.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
-            let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
-            if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
+            if is_creator_selected(&annotation, &wanted, &refused) {
                 let of_kind = versions.entry(annotation.own.kind.key().to_owned()).or_default();
                 of_kind.insert(annotation.own.uuid.hyphenated(), annotation.modified());
             }
@@ -68,45 +70,62 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams
     api.read_bulk(&caller, work).await.map(Json)
 }
 
+/// Whether an annotation's creator is among `wanted` (or that is empty), and not among `refused`.
+fn is_creator_selected(annotation: &Annotation, wanted: &[&str], refused: &[&str]) -> bool {
+    let names = ["name", "uuid"].map(|key| annotation.fields.get("Orgc")?.get(key)?.as_str());
+    let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
+    (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator)
+}
+
 /// Lists published analyst data of one type, optionally filtered by `uuid`.
 #[utoipa::path(
     get,
     path = "/analyst_data/index/{type}",
+    operation_id = "index",
     tag = "Analyst data",
     params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
     responses((status = 200, description = "The items, each wrapped in an object with its type as the key.", body = [Value]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
+pub(super) async fn list_published_items(
+    State(api): Api,
+    caller: Caller,
+    params: MispParams,
+) -> Result<Json<Vec<Value>>> {
     let kind = parse_kind(&params.subject)?;
     let uuids = params.fields.get("uuid").map(params::as_value_list);
     let uuids = uuids.map(|all| all.iter().filter_map(|uuid| parse_json_uuid(Some(uuid))).collect::<HashSet<_>>());
-    let work = move |reader: &EventReader<'_>| {
-        let is_wanted =
-            |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
+    api.read_as_caller(&caller, move |reader| collect_published_items(reader, kind, uuids.as_ref())).await.map(Json)
+}
 
-        let mut lines = Vec::new();
-        let mut bytes = 0;
-        reader.for_redistribution().for_each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
-            let line = json!({ kind.key(): annotation.into_portable() });
-            bytes += line.to_string().len();
-            lines.push(line);
-            if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(lines) }
-    };
+/// Collects the published items of one kind: all, or those in `uuids`. Fails if they do not fit into a response.
+fn collect_published_items(
+    reader: &EventReader<'_>,
+    kind: ElementKind,
+    uuids: Option<&HashSet<ObjectUuid>>,
+) -> Result<Vec<Value>> {
+    let is_wanted = |found, uuid: &ObjectUuid| found == kind && uuids.is_none_or(|uuids| uuids.contains(uuid));
 
-    api.read_as_caller(&caller, work).await.map(Json)
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    reader.for_redistribution().for_each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
+        let item = json!({ kind.key(): annotation.into_portable() });
+        bytes += item.to_string().len();
+        items.push(item);
+        if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(items) }
 }
 
 /// One note, opinion or relationship.
 #[utoipa::path(
     get,
     path = "/analyst_data/view/{type}/{data}",
+    operation_id = "view",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
+pub(super) async fn view_item(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let name = EventName::parse(&params.subject).ok_or_else(not_found_error)?;
     respond_with_annotation(api, caller, name).await
 }
@@ -115,12 +134,13 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 #[utoipa::path(
     post,
     path = "/analyst_data/filterAnalystDataForPush",
+    operation_id = "wanted",
     tag = "Analyst data",
     request_body = Value,
     responses((status = 200, description = "Times by type and UUID.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<AnalystDataVersions>> {
+pub(super) async fn select_items_to_push(State(api): Api, upload: Upload) -> Result<Json<AnalystDataVersions>> {
     let mut offered = parse_offer(&upload.body)?;
 
     let work = move |reader: &EventReader<'_>| {
@@ -167,11 +187,12 @@ fn parse_offer(body: &[u8]) -> Result<AnalystDataVersions> {
 #[utoipa::path(
     post,
     path = "/analyst_data/pushAnalystData",
+    operation_id = "push",
     tag = "Analyst data",
     request_body = Value,
     responses((status = 200, description = "The analyst data was stored.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn import_pushed_item(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let body: Fields = params::parse(&upload.body)?;
         let wrapped =
@@ -184,13 +205,14 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
         save_with_replies(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
         Ok(success_response(uri.path(), "Analyst Data imported."))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Adds a note, opinion or relationship to something that the caller sees.
 #[utoipa::path(
     post,
     path = "/analyst_data/add/{type}/{subject}/{subject_type}",
+    operation_id = "add",
     tag = "Analyst data",
     params(
         ("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note"),
@@ -200,7 +222,7 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
     request_body = Value,
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
-pub(super) async fn add(
+pub(super) async fn add_item(
     State(api): Api,
     Path((kind, subject, subject_type)): Path<(String, String, String)>,
     upload: Upload,
@@ -213,19 +235,20 @@ pub(super) async fn add(
             save_with_replies(&api, &upload, kind, upload.parse_fields(kind)?, (subject_type, subject), false).await?;
         respond_with_annotation(api, upload.writer, EventName::Uuid(uuid)).await
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Changes analyst data of the caller's organisation.
 #[utoipa::path(
     post,
     path = "/analyst_data/edit/{type}/{data}",
+    operation_id = "edit",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
-pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
+pub(super) async fn edit_item(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
         let known = api.read_as_caller(&upload.writer, move |reader| find_annotation(reader, name)).await?;
@@ -235,18 +258,19 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
         save_with_replies(&api, &upload, known.own.kind, given, (subject_type, known.subject), false).await?;
         respond_with_annotation(api, upload.writer, name).await
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Deletes analyst data of the caller's organisation, with the replies that are nested in it. Servers that have pulled it keep it.
 #[utoipa::path(
     post,
     path = "/analyst_data/delete/{type}/{data}",
+    operation_id = "delete",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The analyst data was deleted.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn delete_item(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
         let remove = move |reader: &EventReader<'_>| {
@@ -258,7 +282,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
         let kind = prepare_and_save(&api, &upload.writer, remove).await?;
         Ok(success_response(uri.path(), &format!("{} deleted.", kind.key())))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// A note, opinion or relationship from a request.
@@ -295,7 +319,7 @@ fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>>
     let mut next = 0;
 
     while let Some(parent) = items.get_mut(next) {
-        let replies = take_replies(parent, is_push);
+        let replies = assign_uuid_and_take_replies(parent, is_push);
         items.extend(replies);
         if items.len() > NESTED_MAX {
             return Err(ApiError::bad_request(format!("A request may contain at most {NESTED_MAX} replies.")));
@@ -307,7 +331,7 @@ fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>>
 }
 
 /// Removes the direct replies from `parent`, and returns those that must be saved.
-fn take_replies(parent: &mut AnalystItem, is_push: bool) -> Vec<AnalystItem> {
+fn assign_uuid_and_take_replies(parent: &mut AnalystItem, is_push: bool) -> Vec<AnalystItem> {
     // The parent needs a UUID now, so that its replies can refer to it.
     let uuid = parse_json_uuid(parent.fields.get("uuid")).unwrap_or_else(random_uuid);
     parent.fields.insert("uuid".into(), uuid.hyphenated().into());
@@ -422,7 +446,7 @@ fn find_annotation(reader: &EventReader<'_>, name: EventName) -> Result<Annotati
 }
 
 async fn respond_with_annotation(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResult {
-    let found = api.read_with_padded_latency(&caller, move |reader| find_annotation(reader, name)).await?;
+    let found = api.run_and_delay_not_found(&caller, move |reader| find_annotation(reader, name)).await?;
     Ok(Json(json!({ found.own.kind.key(): found.fields })))
 }
 

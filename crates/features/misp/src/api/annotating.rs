@@ -64,7 +64,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
 
         let reader = self.reader.for_kind_of_event(&self.holder);
         if !self.owns_event() {
-            return self.finish_in_annotation_event(&reader, is_push);
+            return self.amend_or_start_annotation_event(&reader, is_push);
         }
 
         let edit = begin_edit(&reader, EventName::Uuid(self.holder))?;
@@ -75,12 +75,16 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
     }
 
     /// Amends the organisation's annotation event, or starts one if there is none or it was withdrawn.
-    fn finish_in_annotation_event(self, reader: &EventReader<'_>, is_push: bool) -> Result<Option<PendingVersion>> {
+    fn amend_or_start_annotation_event(
+        self,
+        reader: &EventReader<'_>,
+        is_push: bool,
+    ) -> Result<Option<PendingVersion>> {
         let name = EventName::Uuid(self.holder);
-        let stored = reader.find_own_contribution(name)?;
+        let stored = reader.find_and_reconcile_own_contribution(name)?;
         let replaces = match &stored {
             Some(entry) if entry.contribution.state == ContributionStatus::Published => {
-                reader.contributions().withdrawn_version(entry)?
+                reader.contributions().find_withdrawn_version(entry)?
             }
             _ => None,
         };
@@ -113,7 +117,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         }
 
         // `stored` was read before we held the lock, so check that it is still true.
-        if reader.find_own_contribution(EventName::Uuid(self.holder))? != stored {
+        if reader.find_and_reconcile_own_contribution(EventName::Uuid(self.holder))? != stored {
             // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
             return self.build_pending_version(is_push);

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::lock_event;
 use super::error::Result;
-use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, DraftPatch};
 use crate::reader::EventReader;
 
 pub(super) struct AppendedElements {
@@ -26,7 +26,7 @@ pub(super) fn append_as_patch(
 ) -> Result<Option<AppendedElements>> {
     // Find and lock the organisation's own record of the event.
     let contributions = reader.contributions();
-    let Some(entry) = reader.find_own_contribution(name)? else { return Ok(None) };
+    let Some(entry) = reader.find_and_reconcile_own_contribution(name)? else { return Ok(None) };
     let Contribution { event, organisation, .. } = entry.contribution;
     let _lock = lock_event(reader, event)?;
     if !can_patch(reader, &entry)? {
@@ -35,7 +35,7 @@ pub(super) fn append_as_patch(
 
     // Build the patch from only the part of the event that the addition needs.
     let now = reader.now();
-    let version = choose_next_version(contributions.last_released_version(&entry)?, now);
+    let version = choose_next_version(contributions.find_last_released_version(&entry)?, now);
     let Some(patch) = contributions.prepare_patch(&entry, addition, duplicate, version)? else { return Ok(None) };
 
     // `saw_all` says whether the account may see the whole event. Give up if it may see none of it.
@@ -46,27 +46,33 @@ pub(super) fn append_as_patch(
         return Ok(None);
     }
 
-    // Save the patch, which makes the event a draft.
+    // Authors are the accounts that see the whole draft. As after a full merge, the others lose that right,
+    // because a new attribute is marked with a role, unlike its event.
+    let authors = if saw_all { vec![reader.account.id] } else { Vec::new() };
+    let contribution = Contribution { version, since: now, authors: Some(authors), ..entry.contribution };
+    save_patch_as_draft(reader, contribution, patch).map(Some)
+}
+
+/// Saves a patch, which makes its event a draft. Returns the changed part as the caller may see it.
+fn save_patch_as_draft(
+    reader: &EventReader<'_>,
+    contribution: Contribution,
+    patch: DraftPatch,
+) -> Result<AppendedElements> {
     let account = reader.account.id;
-    let contribution = Contribution {
-        version,
+    let event = contribution.event;
+    let draft = Contribution {
         title: patch.title.clone(),
         account,
-        since: now,
         state: ContributionStatus::Draft,
-        // Authors are the accounts that see the whole draft. As after a full merge, the others lose that right,
-        // because a new attribute is marked with a role, unlike its event.
-        authors: Some(if saw_all { vec![account] } else { Vec::new() }),
         source_version: None,
-        ..entry.contribution
+        ..contribution
     };
-    let (saved, part) = contributions.save_patch(contribution, patch)?;
+    let (saved, part) = reader.contributions().save_patch(draft, patch)?;
     tracing::info!(%account, event = %event.hyphenated(), state = "draft", "saved an event");
 
-    // Return the changed part as the caller may see it, for the response.
-    Ok(Some(AppendedElements {
-        visible_part: reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions()),
-    }))
+    let visible_part = reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions());
+    Ok(AppendedElements { visible_part })
 }
 
 /// Returns whether `entry` is still current and not on hold. The event must be locked.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::elements::{ElementChange, live_attributes};
 use super::error::{ApiError, Result};
 use super::params::MispParams;
-use super::saving::run_to_completion;
+use super::saving::spawn_and_delay_not_found;
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 use crate::reader::EventReader;
@@ -45,7 +45,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 )]
 pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move { elements::add_attributes_or_objects(&api, upload, ATTRIBUTE, None, |_| Ok(())).await };
-    Ok(elements::addition_response(ATTRIBUTE, run_to_completion(work).await?))
+    Ok(elements::build_addition_response(ATTRIBUTE, spawn_and_delay_not_found(work).await?))
 }
 
 /// Changes an attribute.
@@ -62,7 +62,7 @@ pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
     let make = move |attribute: &Element<'_>| Ok(ElementChange::Merge(attribute.change(ElementEdit::Fields(&body))?));
     let work = async move { elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
-    Ok(run_to_completion(work).await?.to_response())
+    Ok(spawn_and_delay_not_found(work).await?.to_response())
 }
 
 /// Soft-deletes an attribute; with `hard`, removes it from an event that was never published.
@@ -74,7 +74,7 @@ pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The attribute was deleted in the draft.", body = Value))
 )]
 pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
-    run_to_completion(async move { elements::delete_own_element(&api, &upload, &[ATTRIBUTE]).await }).await?;
+    spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[ATTRIBUTE]).await }).await?;
     Ok(Json(json!({ "message": "Attribute deleted." })))
 }
 
@@ -91,19 +91,20 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], upload.parse_subject()?, make).await
     };
-    Ok(run_to_completion(work).await?.to_response())
+    Ok(spawn_and_delay_not_found(work).await?.to_response())
 }
 
 /// Extracts indicators from a text and adds the new ones to an event. With `returnMetaAttributes`, only lists them.
 #[utoipa::path(
     post,
     path = "/events/freeTextImport/{event}",
+    operation_id = "import_text",
     tag = "Elements",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = schemas::FreeTextImportRequest,
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
-pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
+pub(super) async fn import_or_preview_free_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
     let name = upload.parse_subject()?;
     let params = upload.parse_fields(ATTRIBUTE)?;
 
@@ -114,7 +115,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
             Ok(extract_indicators(&params)?.iter().map(indicator_to_json).collect())
         };
-        return api.read_with_padded_latency(&upload.writer, list).await.map(Json);
+        return api.run_and_delay_not_found(&upload.writer, list).await.map(Json);
     }
 
     // This callback is given the event, and returns the JSON of the attributes that it lacks, if any. The guard has
@@ -129,14 +130,16 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
     };
 
     // Finish the write even if the client disconnects.
-    run_to_completion(async move { elements::add_elements_to_event(&api, &upload, ATTRIBUTE, new_attributes).await })
-        .await
-        .map(Json)
+    spawn_and_delay_not_found(
+        async move { elements::add_elements_to_event(&api, &upload, ATTRIBUTE, new_attributes).await },
+    )
+    .await
+    .map(Json)
 }
 
 /// Builds an attribute for each indicator in the posted text that the event does not have yet.
 fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> Result<Vec<Fields>> {
-    let existing = types_and_values(event);
+    let existing = collect_live_types_and_values(event);
     let mut attributes = Vec::new();
     for indicator in extract_indicators(params)? {
         let is_on_warning_list = !guard.warning_lists().find(indicator.type_name, &indicator.value).is_empty();
@@ -148,7 +151,7 @@ fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> 
 }
 
 /// Returns the type and value of each of the event's attributes that is not deleted.
-fn types_and_values(event: &ServedEvent) -> HashSet<(&str, &str)> {
+fn collect_live_types_and_values(event: &ServedEvent) -> HashSet<(&str, &str)> {
     live_attributes(event.fields())
         .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
         .collect()

@@ -18,7 +18,7 @@ use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, run_to_completion, success_response};
+use super::saving::{prepare_and_save, spawn_and_delay_not_found, success_response};
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::account_organisation;
@@ -35,11 +35,16 @@ const OTHER_PARAMETERS: [&str; 8] =
 #[utoipa::path(
     post,
     path = "/galaxies/pushCluster",
+    operation_id = "push",
     tag = "Tags",
     request_body = [Value],
     responses((status = 200, description = "The number of imported clusters.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn import_pushed_clusters(
+    State(api): Api,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> JsonResult {
     let work = async move {
         let writer = &upload.writer;
         let clusters = parse_pushed_clusters(&upload)?;
@@ -59,7 +64,7 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
             &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed."),
         ))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Parses the clusters of a push. One invalid cluster fails all of them.
@@ -111,7 +116,7 @@ fn find_tagged_events(reader: &EventReader<'_>, tag: &str) -> Result<Vec<ObjectU
     let query = reader.build_query(&IndexSelection::with_tag(tag))?;
     let mut events = Vec::new();
     reader.for_each_listed_event(ListingScope::Own, &query, &mut |listed| {
-        let Some(line) = listed.index_entry()? else { return Ok(ControlFlow::Continue(())) };
+        let Some(line) = listed.load_index_entry()? else { return Ok(ControlFlow::Continue(())) };
         let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
         if tags.any(|(name, _)| name == tag) {
             events.push(*listed.uuid());
@@ -135,7 +140,7 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
     let page = super::read::parse_page(&params)?;
     let filter = ClusterFilter::from_params(&params);
     let detail = ClusterDetail::from_request(&params, &caller, &headers);
-    let is_server = is_server_or_organisation(&caller, &headers);
+    let is_server = is_server_or_organisation_account(&caller, &headers);
 
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
@@ -242,12 +247,12 @@ impl ClusterFilter {
     responses((status = 200, description = "The cluster.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
-    let is_server = is_server_or_organisation(&caller, &headers);
+    let is_server = is_server_or_organisation_account(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
         Ok(find_cluster(reader, &params.subject)?.to_fields())
     };
-    let mut fields = api.read_with_padded_latency(&caller, work).await?;
+    let mut fields = api.run_and_delay_not_found(&caller, work).await?;
     if is_server {
         // When MISP updates a cluster it stores this id unchanged, which would detach the cluster from its galaxy.
         fields.remove("galaxy_id");
@@ -255,7 +260,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, pa
     Ok(Json(json!({ "GalaxyCluster": fields })))
 }
 
-fn is_server_or_organisation(caller: &Caller, headers: &HeaderMap) -> bool {
+fn is_server_or_organisation_account(caller: &Caller, headers: &HeaderMap) -> bool {
     is_misp_server(headers) || caller.kind == ClientKind::Organisation
 }
 

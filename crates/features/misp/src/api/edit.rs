@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::editing::{PendingVersion, begin_edit_in_portions, lock_own_event};
 use super::error::{ApiError, Result};
 use super::saving::{
-    SavedEvent, respond_with_saved_event, run_blocking_with_state, run_to_completion, save_submit_or_publish,
+    SavedEvent, respond_with_saved_event, run_blocking_with_state, save_submit_or_publish, spawn_and_delay_not_found,
 };
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -31,12 +31,13 @@ const WITHDRAWN: &str =
 #[utoipa::path(
     post,
     path = "/events/edit/{event}",
+    operation_id = "event",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
-pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response> {
+pub(super) async fn edit_event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
         let name = upload.parse_subject()?;
         let is_push = upload.is_push;
@@ -48,31 +49,37 @@ pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Respons
         let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
         respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Alias of `/events/edit/{event}`.
 #[utoipa::path(
     method(post, put),
     path = "/events/{event}",
+    operation_id = "event_in_place",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
-pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response> {
-    event(api, upload).await
+pub(super) async fn edit_event_alias(api: Api, upload: Upload) -> Result<Response> {
+    edit_event(api, upload).await
 }
 
 /// Publishes a draft, or submits it to an operator.
 #[utoipa::path(
     post,
     path = "/events/publish/{event}",
+    operation_id = "publish",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Whether the event was published, delayed by the hold window, or submitted for review.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn publish_or_submit_event(
+    State(api): Api,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
         let (event, pending) =
@@ -89,7 +96,7 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
         Ok(build_publish_response(&api, uri.path(), saved))
     };
 
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Tells the author whether the event was published, held or submitted, and who receives it.
@@ -117,7 +124,7 @@ fn prepare_publication(reader: &EventReader<'_>, name: EventName) -> Result<(Obj
 
     match edit.entry.contribution.state {
         ContributionStatus::Published | ContributionStatus::OnHold => Ok((event, None)),
-        _ => Ok((event, Some(edit.into_published()))),
+        _ => Ok((event, Some(edit.into_version_to_publish()))),
     }
 }
 
@@ -125,21 +132,22 @@ fn prepare_publication(reader: &EventReader<'_>, name: EventName) -> Result<(Obj
 #[utoipa::path(
     post,
     path = "/events/alert/{event}",
+    operation_id = "alert",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Whether the event was published, delayed by the hold window, or submitted for review.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
-    publish(api, uri, upload).await
+pub(super) async fn publish_event_alias(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
+    publish_or_submit_event(api, uri, upload).await
 }
 
 /// Turns an event into a draft, and withdraws its published versions with class `error`. Publish the draft to share it again.
 #[utoipa::path(
-    post, path = "/events/unpublish/{event}", tag = "Events",
+    post, path = "/events/unpublish/{event}", operation_id = "unpublish", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The event is now a draft, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
         let draft = move |reader: &EventReader<'_>| {
@@ -159,16 +167,20 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
         }
         Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &text))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Deletes an event's draft. If there is no draft, withdraws the event with class `error`.
 #[utoipa::path(
-    post, path = "/events/delete/{event}", tag = "Events",
+    post, path = "/events/delete/{event}", operation_id = "delete", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn delete_draft_or_withdraw(
+    State(api): Api,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
         let (event, deletion) = api.read_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
@@ -183,7 +195,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
         };
         Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &message))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// What [`delete_draft`] has deleted.
@@ -206,18 +218,19 @@ fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid
     }
 
     // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
-    let entry = reader.find_own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
+    let entry =
+        reader.find_and_reconcile_own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
     if entry.contribution.state == ContributionStatus::Published {
         return Ok((event, DraftDeletion::NoDraft));
     }
-    Ok((event, revert_draft(reader, entry)?))
+    Ok((event, revert_or_remove_draft(reader, entry)?))
 }
 
 /// Replaces a draft with the event's published version, or removes the event if it has none.
-fn revert_draft(reader: &EventReader<'_>, entry: ContributionEntry) -> Result<DraftDeletion> {
+fn revert_or_remove_draft(reader: &EventReader<'_>, entry: ContributionEntry) -> Result<DraftDeletion> {
     let contributions = reader.contributions();
-    let Some(version) = contributions.published_version(&entry)? else {
-        if contributions.withdrawn_version(&entry)?.is_some() {
+    let Some(version) = contributions.find_published_version(&entry)? else {
+        if contributions.find_withdrawn_version(&entry)?.is_some() {
             contributions.discard_draft_and_hold(&entry)?;
         } else {
             contributions.queue.remove(&entry)?;
@@ -246,12 +259,13 @@ async fn withdraw_event(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, 
 #[utoipa::path(
     delete,
     path = "/events/{event}",
+    operation_id = "delete_in_place",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn delete_in_place(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
-    delete(api, uri, upload).await
+pub(super) async fn delete_event_alias(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
+    delete_draft_or_withdraw(api, uri, upload).await
 }
 
 fn success_response(path: &str, id: u64, text: &str) -> Json<Value> {

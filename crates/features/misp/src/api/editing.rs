@@ -68,18 +68,25 @@ pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) 
         return Err(forbidden_error(OVERTAKEN));
     }
 
-    let document = if entry.contribution.state == ContributionStatus::Published {
-        let native = contributions.load_own_published(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
-        native.ok_or_else(|| forbidden_error("This hub has only a part of this event: change it at its source."))?
-    } else {
-        PackedEvent::from(contributions.load_document(&entry)?.ok_or_else(|| forbidden_error(UNREADABLE))?)
-    };
+    let document = load_unfiltered_document(reader, &entry)?;
 
     let on_hold = (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
-    let after = contributions.last_released_version(&entry)?.max(on_hold);
+    let after = contributions.find_last_released_version(&entry)?.max(on_hold);
     let editor = (reader.account.id, reader.has_full_view(&entry)?);
-    let authors = earlier_authors(&entry.contribution, after);
+    let authors = list_authors_before_edit(&entry.contribution, after);
     Ok(EventEdit { entry, document, view: shown, now: reader.now(), last_released: after, editor, authors, lock })
+}
+
+/// Loads the whole document of `entry`: its draft or, if it has none, its published version.
+fn load_unfiltered_document(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<PackedEvent> {
+    let contributions = reader.contributions();
+    if entry.contribution.state != ContributionStatus::Published {
+        let draft = contributions.load_document(entry)?.ok_or_else(|| forbidden_error(UNREADABLE))?;
+        return Ok(PackedEvent::from(draft));
+    }
+
+    let native = contributions.load_own_published(entry)?.ok_or_else(ApiError::event_not_found)?.native;
+    native.ok_or_else(|| forbidden_error("This hub has only a part of this event: change it at its source."))
 }
 
 /// Locks a MISP event of the caller's organisation for editing. Returns its record, what the caller sees of it, and
@@ -90,7 +97,7 @@ pub(super) fn lock_own_event(
 ) -> Result<(ContributionEntry, EventView, EventLock)> {
     reader.restore_contribution(name)?;
 
-    let Some(known) = reader.find_own_contribution(name)? else {
+    let Some(known) = reader.find_and_reconcile_own_contribution(name)? else {
         // Admit that the event exists only if the caller can see it anyway.
         let is_visible = reader.open_published(name)?.is_some();
         return Err(if is_visible { forbidden_error(NOT_THEIRS) } else { ApiError::event_not_found() });
@@ -99,7 +106,7 @@ pub(super) fn lock_own_event(
     // Load the entry again under the lock, because another request may have changed it.
     let lock = lock_event(reader, known.contribution.event)?;
     let entry = reader
-        .find_own_contribution(EventName::Uuid(known.contribution.event))?
+        .find_and_reconcile_own_contribution(EventName::Uuid(known.contribution.event))?
         .ok_or_else(ApiError::event_not_found)?;
 
     let view = open_own_event(reader, &entry)?.ok_or_else(ApiError::event_not_found)?;
@@ -109,14 +116,14 @@ pub(super) fn lock_own_event(
 /// Opens the draft of `entry` or, if it has none, its published version.
 fn open_own_event(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<Option<EventView>> {
     Ok(match entry.contribution.state {
-        ContributionStatus::Published if reader.contributions().published_version(entry)?.is_none() => None,
+        ContributionStatus::Published if reader.contributions().find_published_version(entry)?.is_none() => None,
         ContributionStatus::Published => reader.open_own_published(entry)?,
         _ => reader.open_draft(entry)?,
     })
 }
 
 /// An event's authors before a change. `last_released` is its newest released version, which has no authors if an operator published it.
-fn earlier_authors(contribution: &Contribution, last_released: Option<ObjectVersion>) -> Vec<AccountId> {
+fn list_authors_before_edit(contribution: &Contribution, last_released: Option<ObjectVersion>) -> Vec<AccountId> {
     let has_authors = contribution.state != ContributionStatus::Published || contribution.published == last_released;
     if has_authors { contribution.authors().to_vec() } else { Vec::new() }
 }
@@ -152,27 +159,35 @@ impl EventEdit<EventView> {
             false => revision.add_new_analyst_data(&change)?,
         }
 
-        // Adding a note raises the event's version here, but not at the server that sent it. So compare a push with
-        // the version that the server last sent, or a real update could be refused as too old.
-        let mut pushed_version = None;
-        let mut as_last_pushed = None;
-        if is_push && let Some(last_pushed) = edit.entry.contribution.source_version {
-            pushed_version = stated_version(&change);
-            as_last_pushed = Some(edit.document.with_version(last_pushed)?);
-        }
-
         // Merge, and embed the custom clusters (such as threat actors) that the result refers to.
-        let base = as_last_pushed.as_ref().unwrap_or(&edit.document);
-        let context = MergeContext { now: edit.now, after: edit.last_released, spare: random_uuid() };
-        let merged = merge_packed(base, change, &visible_event, is_push, context);
-        drop(visible_event);
-        let mut merged = merged.map_err(merge_error)?;
-        merged.document = intake::normalise(merged.document, None)?.document;
+        let is_source_behind = is_push && edit.entry.contribution.source_version.is_some();
+        let pushed_version = if is_source_behind { stated_version(&change) } else { None };
+        let merged = edit.merge_and_normalise(change, visible_event, is_push)?;
         edit.attach_clusters(events, &merged.document, &mut revision)?;
 
         // The server's own version is recorded only while it is behind the hub's.
         let source_version = pushed_version.filter(|version| *version < merged.version);
         edit.build_revised_version(events, merged, &revision, source_version)
+    }
+}
+
+impl EventEdit<()> {
+    /// Merges `change` into the stored event, and normalises the result. `visible` is what the caller sees of it.
+    fn merge_and_normalise(&self, change: Vec<u8>, visible: PackedServedEvent, is_push: bool) -> Result<MergedEvent> {
+        // Adding a note raises the event's version here, but not at the server that sent it. So compare a push with
+        // the version that the server last sent, or a real update could be refused as too old.
+        let base = match self.entry.contribution.source_version {
+            Some(last_pushed) if is_push => &self.document.with_version(last_pushed)?,
+            _ => &self.document,
+        };
+
+        let context = MergeContext { now: self.now, after: self.last_released, spare: random_uuid() };
+        let merged = merge_packed(base, change, &visible, is_push, context);
+        drop(visible);
+
+        let mut merged = merged.map_err(convert_merge_error)?;
+        merged.document = intake::normalise(merged.document, None)?.document;
+        Ok(merged)
     }
 }
 
@@ -182,7 +197,7 @@ fn pack_view(view: EventView) -> Result<PackedServedEvent> {
     packed.ok().flatten().ok_or_else(ApiError::event_not_found)
 }
 
-fn merge_error(error: MergeError) -> ApiError {
+fn convert_merge_error(error: MergeError) -> ApiError {
     match error {
         MergeError::NotNewer => forbidden_error(error.to_string()),
         MergeError::Unreadable(error) => error.into(),
@@ -237,7 +252,7 @@ impl<S> EventEdit<S> {
         self.build_revised_version(events, unchanged, &revision, Some(source_version)).map(Some)
     }
 
-    pub(super) fn into_published(self) -> PendingVersion {
+    pub(super) fn into_version_to_publish(self) -> PendingVersion {
         let Self { entry, document, authors, lock: _lock, .. } = self;
         let Contribution { event, version, title, source_version, .. } = entry.contribution.clone();
         let before = Some(entry.contribution);
@@ -279,7 +294,7 @@ impl<S> EventEdit<S> {
 
         // Authors may see the whole event. Earlier ones lose that right if the edit adds restricted content that
         // they have not seen.
-        let authors = events.contributions.authors_after_edit(&authors, editor, &old, &document);
+        let authors = events.contributions.compute_authors_after_edit(&authors, editor, &old, &document);
 
         // The event stays locked until the version is saved.
         Ok(PendingVersion {

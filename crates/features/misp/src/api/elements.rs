@@ -73,7 +73,7 @@ pub(super) async fn respond_with_element(
             false => json!({ kind.key(): fields }),
         })
     };
-    api.read_with_padded_latency(&caller, work).await.map(Json)
+    api.run_and_delay_not_found(&caller, work).await.map(Json)
 }
 
 /// Like [`add_elements_to_event`] for the attributes or objects of the request, but saves them as a patch if possible. `check` gets the whole event, and runs
@@ -148,7 +148,7 @@ fn elements_to_json(event: Option<&ServedEvent>, kind: ElementKind, uuids: &[Obj
 }
 
 /// MISP's response to an addition: one element, or a list.
-pub(super) fn addition_response(kind: ElementKind, mut elements: Vec<Value>) -> Json<Value> {
+pub(super) fn build_addition_response(kind: ElementKind, mut elements: Vec<Value>) -> Json<Value> {
     Json(json!({ kind.key(): if elements.len() == 1 { elements.remove(0) } else { Value::Array(elements) } }))
 }
 

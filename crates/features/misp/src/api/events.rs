@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
-use super::index::{EventIndexPage, IndexRequest, conditional_response, etag_matcher};
+use super::index::{EventIndexPage, IndexRequest, build_conditional_response, build_etag_matcher};
 use super::params::MispParams;
 use super::read::delay_if_not_found;
 use super::streaming::stream_response;
@@ -29,6 +29,7 @@ use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, VisibleD
 #[utoipa::path(
     method(get, post),
     path = "/events/index",
+    operation_id = "index",
     tag = "Events",
     request_body = schemas::RestSearchFilters,
     responses(
@@ -36,7 +37,12 @@ use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, VisibleD
         (status = 304, description = "The list still matches the `ETag` in `If-None-Match`.")
     )
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> Result<Response> {
+pub(super) async fn list_events(
+    State(api): Api,
+    caller: Caller,
+    headers: HeaderMap,
+    params: MispParams,
+) -> Result<Response> {
     let criteria = SearchCriteria::read_index(&params.fields, api.hub.now().0)?;
     if !params.positional.is_empty() {
         return Err(ApiError::bad_request("Index parameters must have the form `name:value`."));
@@ -50,7 +56,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     let page_with_etag =
         api.read_bulk(&caller, move |reader| build_index_page_if_changed(reader, &request, params.fields, headers));
 
-    Ok(conditional_response(page_with_etag.await?, |EventIndexPage { body, count }| {
+    Ok(build_conditional_response(page_with_etag.await?, |EventIndexPage { body, count }| {
         ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
     }))
 }
@@ -76,7 +82,8 @@ fn build_index_page_if_changed(
     // change the result without a change to the store.
     let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
     let cache_key = if is_stable { Some(format!("index {}", Value::Object(params))) } else { None };
-    reader.build_list_with_etag(cache_key.as_deref(), etag_matcher(headers), || request.build_page(reader, &drafts))
+    reader
+        .build_list_with_etag(cache_key.as_deref(), build_etag_matcher(headers), || request.build_page(reader, &drafts))
 }
 
 /// Returns the parts of an event that the caller may see. Use `HEAD` to check whether it exists.
@@ -181,11 +188,12 @@ impl ViewOptions {
 #[utoipa::path(
     get,
     path = "/events/{event}",
+    operation_id = "view_in_place",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view_in_place(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+pub(super) async fn view_event_alias(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     view(api, caller, params).await
 }
 

@@ -16,7 +16,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::error::{ApiError, Result};
-use super::index::{conditional_response, etag_matcher};
+use super::index::{build_conditional_response, build_etag_matcher};
 use super::params::list_items;
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, pull, schemas};
@@ -26,23 +26,24 @@ use crate::reader::EventReader;
 #[utoipa::path(
     get,
     path = "/feed/manifest.json",
+    operation_id = "manifest",
     tag = "Feed",
     responses(
         (status = 200, description = "One entry per event, keyed by UUID.", body = Value),
         (status = 304, description = "The manifest still matches the `ETag` in `If-None-Match`.")
     )
 )]
-pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
+pub(super) async fn serve_manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
     let tagged = api.events.read_as_caller(
         caller,
         OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
         |reader| {
             let reader = &reader.for_pull();
-            reader.build_list_with_etag(Some("manifest"), etag_matcher(headers), || build_manifest(reader))
+            reader.build_list_with_etag(Some("manifest"), build_etag_matcher(headers), || build_manifest(reader))
         },
     );
     let tagged = tagged.await.ok_or_else(ApiError::interrupted)??;
-    Ok(conditional_response(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
+    Ok(build_conditional_response(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
 
 /// Builds a MISP feed's `manifest.json`, which maps the UUID of each event to a summary. A subscribing server reads
@@ -51,13 +52,17 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let mut body = "{".to_owned();
 
     // Retired events are those that this subscriber once fetched, and that are now withdrawn or hidden from it.
-    let mut retired = reader.fetched_events_with_tombstone()?;
+    let mut retired = reader.find_fetched_events_with_tombstone()?;
     let fetches = reader.load_last_fetches()?;
 
     // An event that has changed since the subscriber's last fetch is listed with a newer timestamp, so that it is
     // fetched again.
     let mut append_entry = |uuid: &ObjectUuid, event: &Fields| {
-        append_manifest_entry(&mut body, uuid, &build_manifest_entry(event, reader.listed_timestamp(&fetches, uuid)?))
+        append_manifest_entry(
+            &mut body,
+            uuid,
+            &build_manifest_entry(event, reader.compute_listed_timestamp(&fetches, uuid)?),
+        )
     };
 
     // List the visible events, and collect those that the subscriber could see only earlier.
@@ -90,11 +95,12 @@ fn append_manifest_entry(body: &mut String, uuid: &ObjectUuid, line: &Value) -> 
 #[utoipa::path(
     get,
     path = "/feed/{event}",
+    operation_id = "event",
     tag = "Feed",
     params(("event" = String, Path, description = "The event's UUID, followed by `.json`")),
     responses((status = 200, description = "The event, with tombstones for elements deleted or withheld since an earlier version.", body = schemas::EventDocument))
 )]
-pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<String>) -> Result<Response> {
+pub(super) async fn serve_event_file(State(api): Api, caller: Caller, Path(file): Path<String>) -> Result<Response> {
     // Numeric ids are for the API only.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(ApiError::event_not_found)?;

@@ -89,11 +89,16 @@ struct MatchingAttribute {
 #[utoipa::path(
     method(get, post),
     path = "/search",
+    operation_id = "find",
     tag = "Search",
     request_body = FindValuesRequest,
     responses((status = 200, description = "The matching events for each value.", body = FindValuesResponse))
 )]
-pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<FindValuesResponse>> {
+pub(super) async fn find_events_by_value(
+    State(api): Api,
+    caller: Caller,
+    params: MispParams,
+) -> Result<Json<FindValuesResponse>> {
     let values = parse_values(&params.fields)?;
     let started = Instant::now();
     let response = api.read_as_caller(&caller, move |reader| search_values(reader, values)).await;

@@ -18,11 +18,12 @@ use super::{Api, ApiState, JsonResult, schemas};
 #[utoipa::path(
     method(get, post),
     path = "/galaxies/index",
+    operation_id = "index",
     tag = "Tags",
     request_body = schemas::GalaxyFilter,
     responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyListItem]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
+pub(super) async fn list_galaxies(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let sought = params.fields.get("value").and_then(Value::as_str).unwrap_or_default().to_lowercase();
     let is_sought = |line: &Value| {
         let text = |key| line.get("Galaxy")?.get(key)?.as_str();

@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::{ObjectHandle, Visibility};
-use cresset_interop::misp::server::{IndexEntry, SearchCriteria, SortKey};
+use cresset_interop::misp::server::{IndexEntry, ResultOrder, SearchCriteria, SortKey};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::error::{ApiError, Result};
@@ -108,18 +108,18 @@ impl EventIndexBuilder<'_> {
 
         if !is_pull && self.needs_all_index_entries(handles.len()) {
             let _ = reader.visit_index_batch(&handles, |handle, line| {
-                self.add_published(handle, line).map(ControlFlow::Continue)
+                self.add_published_if_matching(handle, line).map(ControlFlow::Continue)
             })?;
         } else {
             for handle in &handles {
-                self.add_published(handle, None)?;
+                self.add_published_if_matching(handle, None)?;
             }
         }
         Ok(())
     }
 
     /// Adds a published event if it is visible and matches. `line` is its index entry, if that has been read.
-    fn add_published(&mut self, handle: &ObjectHandle, line: Option<IndexEntry>) -> Result<()> {
+    fn add_published_if_matching(&mut self, handle: &ObjectHandle, line: Option<IndexEntry>) -> Result<()> {
         // Only a visible event has an index entry.
         let mut is_visible = line.is_some();
         if !is_visible {
@@ -143,7 +143,7 @@ impl EventIndexBuilder<'_> {
     fn add_tombstones(&mut self) -> Result<()> {
         // The scan has no withdrawn events, and may have skipped hidden ones.
         if self.request.is_pull {
-            self.retired.extend(self.reader.fetched_events_with_tombstone()?);
+            self.retired.extend(self.reader.find_fetched_events_with_tombstone()?);
         }
 
         for event in std::mem::take(&mut self.retired) {
@@ -201,20 +201,24 @@ impl EventIndexBuilder<'_> {
             return self.add_unsorted_row(row);
         };
 
-        let key_of_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
-        let (key, row) = match row {
-            IndexRow::Published(handle) => {
-                // Read the index entry only if the handle does not yield the sort key.
-                let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
-                    Some(key) => Some(key),
-                    None => self.take_or_load_index_entry(handle)?.as_ref().map(key_of_line),
-                };
-                (key, BufferedIndexRow::Published(handle.object.uuid))
-            }
-            IndexRow::Line(line) => (Some(key_of_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
+        let Some(key) = self.compute_sort_key(order, row)? else { return Ok(()) };
+        let buffered = match row {
+            IndexRow::Published(handle) => BufferedIndexRow::Published(handle.object.uuid),
+            IndexRow::Line(line) => BufferedIndexRow::Line(Box::new(line.clone())),
         };
-        let Some(key) = key else { return Ok(()) };
-        self.buffer_row(key, row)
+        self.buffer_row(key, buffered)
+    }
+
+    /// Computes a row's sort key. Returns `None` if that needs an index entry, and the event has none.
+    fn compute_sort_key(&mut self, order: &ResultOrder, row: IndexRow<'_>) -> Result<Option<SortKey>> {
+        let handle = match row {
+            IndexRow::Published(handle) => handle,
+            IndexRow::Line(line) => return Ok(Some(order.key(line.fields(), line.fields()))),
+        };
+        if let Some(key) = order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
+            return Ok(Some(key));
+        }
+        Ok(self.take_or_load_index_entry(handle)?.map(|line| order.key(line.fields(), line.fields())))
     }
 
     /// Counts a row of an unsorted index, and writes it at once if it falls on the requested page.
@@ -257,10 +261,10 @@ impl EventIndexBuilder<'_> {
     /// Appends a row. Returns `false` if the event has no index entry.
     fn write_row(&mut self, row: IndexRow<'_>) -> Result<bool> {
         let json = match row {
-            IndexRow::Line(line) => self.render_line(line, None)?,
+            IndexRow::Line(line) => self.render_index_entry(line, None)?,
             IndexRow::Published(handle) => {
-                let Some(line) = self.load_published_line(handle)? else { return Ok(false) };
-                self.render_line(&line, self.reader.last_sighting_time(handle)?)?
+                let Some(line) = self.load_published_index_entry(handle)? else { return Ok(false) };
+                self.render_index_entry(&line, self.reader.find_last_sighting_arrival(handle)?)?
             }
         };
 
@@ -272,9 +276,9 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Loads the index entry of a published event, with the status of any draft that it has overtaken.
-    fn load_published_line(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
+    fn load_published_index_entry(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
         let line = if self.request.is_minimal {
-            self.reader.minimal_index_entry(handle)?
+            self.reader.load_minimal_index_entry(handle)?
         } else {
             self.take_or_load_index_entry(handle)?
         };
@@ -283,11 +287,11 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Renders an index entry as JSON.
-    fn render_line(&self, line: &IndexEntry, last_sighting: Option<UnixSeconds>) -> Result<String> {
+    fn render_index_entry(&self, line: &IndexEntry, last_sighting: Option<UnixSeconds>) -> Result<String> {
         // A pulling server fetches an event again only if its timestamp advances, so the hub may list a later one.
         let event = line.fields().get("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid.as_str()?).ok());
         let timestamp = match event {
-            Some(event) => self.reader.listed_timestamp(&self.fetches, &event)?,
+            Some(event) => self.reader.compute_listed_timestamp(&self.fetches, &event)?,
             None => None,
         };
 
@@ -307,14 +311,14 @@ impl EventIndexBuilder<'_> {
 }
 
 /// Returns a predicate that checks whether an entity tag is in the request's `If-None-Match`.
-pub(super) fn etag_matcher(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
+pub(super) fn build_etag_matcher(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
     move |etag| {
         headers.get_all(IF_NONE_MATCH).iter().any(|value| value.to_str().is_ok_and(|known| known.contains(etag)))
     }
 }
 
 /// A list with its entity tag, or 304 if the client has it.
-pub(super) fn conditional_response<T, R: IntoResponse>(
+pub(super) fn build_conditional_response<T, R: IntoResponse>(
     tagged: ListWithEtag<T>,
     respond: impl FnOnce(T) -> R,
 ) -> Response {

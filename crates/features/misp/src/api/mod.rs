@@ -20,6 +20,7 @@ mod index;
 mod objects;
 mod params;
 mod paths;
+mod proposal_resolution;
 mod proposals;
 mod pull;
 mod push;
@@ -31,6 +32,7 @@ mod schemas;
 mod search;
 mod session;
 mod sharing_groups;
+mod sighting_search;
 mod sightings;
 mod state;
 mod streaming;
@@ -59,31 +61,31 @@ pub(crate) use state::ApiState;
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     // The server and the caller's account.
     let mut router = OpenApiRouter::new()
-        .routes(routes!(session::version))
-        .routes(routes!(session::client_version))
-        .routes(routes!(session::types))
-        .routes(routes!(session::echo))
-        .routes(routes!(session::user))
-        .routes(routes!(session::users))
-        .routes(routes!(session::roles));
+        .routes(routes!(session::get_version_and_permissions))
+        .routes(routes!(session::get_recommended_pymisp_version))
+        .routes(routes!(session::describe_attribute_types))
+        .routes(routes!(session::echo_connection_test))
+        .routes(routes!(session::view_own_user))
+        .routes(routes!(session::list_own_user))
+        .routes(routes!(session::list_own_role));
 
     // Whole events.
     router = router
-        .routes(with_path_alias("/events", with_named_parameters(routes!(events::index))))
+        .routes(with_path_alias("/events", with_named_parameters(routes!(events::list_events))))
         .routes(with_named_parameters(routes!(events::view)))
-        .routes(routes!(feed::manifest))
-        .routes(routes!(feed::event))
-        .routes(with_named_parameters(routes!(add::event)))
-        .routes(with_named_parameters(routes!(edit::event)))
-        .routes(with_named_parameters(routes!(edit::publish)))
-        .routes(routes!(edit::alert))
-        .routes(with_named_parameters(routes!(edit::unpublish)))
-        .routes(with_named_parameters(routes!(edit::delete)))
-        .routes(routes!(push::wanted))
-        .routes(routes!(push::takes_reports))
-        .routes(routes!(events::view_in_place))
-        .routes(routes!(edit::event_in_place))
-        .routes(routes!(edit::delete_in_place));
+        .routes(routes!(feed::serve_manifest))
+        .routes(routes!(feed::serve_event_file))
+        .routes(with_named_parameters(routes!(add::add_event)))
+        .routes(with_named_parameters(routes!(edit::edit_event)))
+        .routes(with_named_parameters(routes!(edit::publish_or_submit_event)))
+        .routes(routes!(edit::publish_event_alias))
+        .routes(with_named_parameters(routes!(edit::unpublish_event)))
+        .routes(with_named_parameters(routes!(edit::delete_draft_or_withdraw)))
+        .routes(routes!(push::select_events_to_push))
+        .routes(routes!(push::advertise_report_support))
+        .routes(routes!(events::view_event_alias))
+        .routes(routes!(edit::edit_event_alias))
+        .routes(routes!(edit::delete_event_alias));
 
     // Single elements of an event.
     router = router
@@ -92,14 +94,14 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(with_named_parameters(routes!(attributes::edit)))
         .routes(with_named_parameters(routes!(attributes::delete)))
         .routes(routes!(attributes::restore))
-        .routes(with_named_parameters(routes!(attributes::import_text)))
+        .routes(with_named_parameters(routes!(attributes::import_or_preview_free_text)))
         .routes(routes!(objects::view))
         .routes(with_named_parameters(routes!(objects::add)))
         .routes(routes!(objects::edit))
         .routes(with_named_parameters(routes!(objects::delete)))
         .routes(routes!(objects::add_reference))
         .routes(with_named_parameters(routes!(objects::delete_reference)))
-        .routes(with_named_parameters(routes!(reports::index)))
+        .routes(with_named_parameters(routes!(reports::serve_report_list)))
         .routes(routes!(reports::view))
         .routes(routes!(reports::add))
         .routes(routes!(reports::edit))
@@ -107,27 +109,27 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Analysts' notes and opinions, and proposed changes to attributes.
     router = router
-        .routes(routes!(analyst_data::versions))
-        .routes(with_named_parameters(routes!(analyst_data::index)))
-        .routes(routes!(analyst_data::view))
-        .routes(routes!(analyst_data::wanted))
-        .routes(routes!(analyst_data::push))
-        .routes(routes!(analyst_data::add))
-        .routes(routes!(analyst_data::edit))
-        .routes(routes!(analyst_data::delete))
-        .routes(with_named_parameters(routes!(proposals::index)))
-        .routes(with_named_parameters(routes!(proposals::index_of_clients)))
+        .routes(routes!(analyst_data::list_modification_times))
+        .routes(with_named_parameters(routes!(analyst_data::list_published_items)))
+        .routes(routes!(analyst_data::view_item))
+        .routes(routes!(analyst_data::select_items_to_push))
+        .routes(routes!(analyst_data::import_pushed_item))
+        .routes(routes!(analyst_data::add_item))
+        .routes(routes!(analyst_data::edit_item))
+        .routes(routes!(analyst_data::delete_item))
+        .routes(with_named_parameters(routes!(proposals::list_proposals)))
+        .routes(with_named_parameters(routes!(proposals::list_proposals_alias)))
         .routes(routes!(proposals::view))
-        .routes(routes!(proposals::push))
-        .routes(routes!(proposals::add))
-        .routes(routes!(proposals::edit))
-        .routes(routes!(proposals::delete))
+        .routes(routes!(proposals::import_pushed_proposals))
+        .routes(routes!(proposals::propose_new_attribute))
+        .routes(routes!(proposals::propose_attribute_change))
+        .routes(routes!(proposals::propose_attribute_deletion))
         .routes(routes!(proposals::accept))
         .routes(routes!(proposals::discard));
 
     // Custom clusters and tagging.
     router = router
-        .routes(routes!(clusters::push))
+        .routes(routes!(clusters::import_pushed_clusters))
         .routes(routes!(clusters::search))
         .routes(routes!(clusters::view))
         .routes(routes!(tagging::attach_tag))
@@ -135,45 +137,51 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Searches and exports.
     router = router
-        .routes(with_path_alias("/events/restSearch.json", with_named_parameters(routes!(search::events))))
-        .routes(with_path_alias("/attributes/restSearch.json", with_named_parameters(routes!(search::attributes))))
-        .routes(with_path_alias("/objects/restSearch.json", with_named_parameters(routes!(search::objects))))
-        .routes(with_named_parameters(routes!(search::download::text)))
-        .routes(with_named_parameters(routes!(search::download::csv)))
-        .routes(with_named_parameters(routes!(search::download::rules)))
-        .routes(with_named_parameters(routes!(search::download::stix)))
-        .routes(routes!(find::find))
-        .routes(routes!(warninglists::index))
-        .routes(routes!(warninglists::check));
+        .routes(with_path_alias("/events/restSearch.json", with_named_parameters(routes!(search::search_events))))
+        .routes(with_path_alias(
+            "/attributes/restSearch.json",
+            with_named_parameters(routes!(search::search_attributes)),
+        ))
+        .routes(with_path_alias("/objects/restSearch.json", with_named_parameters(routes!(search::search_objects))))
+        .routes(with_named_parameters(routes!(search::download::download_block_list)))
+        .routes(with_named_parameters(routes!(search::download::download_csv)))
+        .routes(with_named_parameters(routes!(search::download::download_suricata_rules)))
+        .routes(with_named_parameters(routes!(search::download::download_stix_bundle)))
+        .routes(routes!(find::find_events_by_value))
+        .routes(routes!(warninglists::list_warning_lists))
+        .routes(routes!(warninglists::look_up_values));
 
     // Sightings: reports that a value was seen.
     router = router
         .routes(routes!(sightings::add))
-        .routes(routes!(sightings::add_to))
+        .routes(routes!(sightings::add_to_attribute))
         .routes(routes!(sightings::delete))
-        .routes(routes!(sightings::list))
-        .routes(routes!(sightings::index))
+        .routes(routes!(sightings::list_for_event_or_attribute))
+        .routes(routes!(sightings::list_all_visible))
         .routes(routes!(sightings::search))
-        .routes(routes!(sightings::search_context))
-        .routes(routes!(sightings::known))
-        .routes(routes!(sightings::take));
+        .routes(routes!(sightings::search_by_event_or_attribute))
+        .routes(routes!(sightings::select_known_uuids))
+        .routes(routes!(sightings::import_pushed_sightings));
 
     // Reference lists.
     router
-        .routes(routes!(empty_lists::servers))
-        .routes(routes!(empty_lists::feeds))
-        .routes(routes!(empty_lists::object_templates))
-        .routes(with_path_alias("/tags", routes!(tags::index)))
+        .routes(routes!(empty_lists::serve_empty_server_list))
+        .routes(routes!(empty_lists::serve_empty_feed_list))
+        .routes(routes!(empty_lists::serve_empty_template_list))
+        .routes(with_path_alias("/tags", routes!(tags::list_visible_tags)))
         .routes(routes!(tags::search))
-        .routes(routes!(tags::add))
-        .routes(routes!(tags::filtering_rules))
-        .routes(routes!(session::organisation))
-        .routes(with_path_alias("/galaxies", with_named_parameters(routes!(galaxies::index))))
+        .routes(routes!(tags::validate_and_echo_tag))
+        .routes(routes!(tags::list_sync_filter_choices))
+        .routes(routes!(session::view_organisation))
+        .routes(with_path_alias("/galaxies", with_named_parameters(routes!(galaxies::list_galaxies))))
         .routes(routes!(galaxies::view))
-        .routes(with_path_alias("/taxonomies", routes!(taxonomies::index)))
+        .routes(with_path_alias("/taxonomies", routes!(taxonomies::list_taxonomies)))
         .routes(routes!(taxonomies::view))
-        .routes(with_path_alias("/sharing_groups", routes!(sharing_groups::index)))
-        .routes(routes!(sharing_groups::index_of_clients))
+        .routes(with_path_alias("/sharing_groups", routes!(sharing_groups::list_groups)))
+        .routes(routes!(sharing_groups::list_groups_alias))
         .routes(routes!(sharing_groups::view))
-        .routes(with_path_alias("/organisations", with_named_parameters(routes!(session::organisations))))
+        .routes(with_path_alias(
+            "/organisations",
+            with_named_parameters(routes!(session::list_host_and_own_organisations)),
+        ))
 }

@@ -14,7 +14,7 @@ use super::editing::random_uuid;
 use super::elements::{ElementChange, build_attribute_deletions, live_attributes};
 use super::error::{ApiError, forbidden_error};
 use super::params::MispParams;
-use super::saving::{run_to_completion, success_response};
+use super::saving::{spawn_and_delay_not_found, success_response};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 
@@ -45,11 +45,12 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let is_in_path = upload.has_parameter("breakOnDuplicate:1");
     let unique = upload.parse_fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
-    let duplicate = unique.as_ref().map(duplicate_search_terms);
+    let duplicate = unique.as_ref().map(build_duplicate_search_terms);
 
     let check = move |event: &ServedEvent| {
-        let Some(new) = unique.as_ref().map(duplicate_key) else { return Ok(()) };
-        let existing = event.objects().find(|object| !is_true(object.get("deleted")) && duplicate_key(object) == new);
+        let Some(new) = unique.as_ref().map(build_duplicate_key) else { return Ok(()) };
+        let existing =
+            event.objects().find(|object| !is_true(object.get("deleted")) && build_duplicate_key(object) == new);
         match existing.and_then(|object| object.get("uuid")?.as_str()) {
             Some(uuid) => Err(forbidden_error(format!(
                 "Duplicate object found (UUID {uuid}). Since breakOnDuplicate is set the object will not be added."
@@ -59,7 +60,7 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     };
 
     let work = async move { elements::add_attributes_or_objects(&api, upload, OBJECT, duplicate, check).await };
-    Ok(elements::addition_response(OBJECT, run_to_completion(work).await?))
+    Ok(elements::build_addition_response(OBJECT, spawn_and_delay_not_found(work).await?))
 }
 
 /// Edits an object. If the request lists attributes, omitted attributes are deleted, as in MISP.
@@ -77,19 +78,27 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let build_change = move |object: &Element<'_>| {
         // The object's timestamp must advance when its attributes change, or pulling servers skip them.
         fields.remove("timestamp");
-        if let Some(Value::Array(sent)) = fields.get_mut("Attribute").filter(|sent| **sent != json!([])) {
-            let uuids: HashSet<String> =
-                sent.iter().filter_map(|attribute| Some(attribute.get("uuid")?.as_str()?.to_lowercase())).collect();
-            sent.extend(build_attribute_deletions(object.fields, &|uuid| !uuids.contains(uuid)));
-        }
+        add_deletions_for_omitted_attributes(&mut fields, object.fields);
         ElementChange::from_fields(object, &fields.into())
     };
 
-    let changed = run_to_completion(async move {
+    let changed = spawn_and_delay_not_found(async move {
         elements::edit_own_element(&api, &upload.writer, &[OBJECT], name, build_change).await
     })
     .await?;
     Ok(remove_deleted_members(changed.to_response()))
+}
+
+/// If `edited` lists attributes, appends a deletion for each attribute of the `stored` object that it omits.
+fn add_deletions_for_omitted_attributes(edited: &mut Fields, stored: &Fields) {
+    let Some(Value::Array(sent)) = edited.get_mut("Attribute") else { return };
+    if sent.is_empty() {
+        return;
+    }
+
+    let uuids: HashSet<String> =
+        sent.iter().filter_map(|attribute| Some(attribute.get("uuid")?.as_str()?.to_lowercase())).collect();
+    sent.extend(build_attribute_deletions(stored, &|uuid| !uuids.contains(uuid)));
 }
 
 /// Soft-deletes an object and its attributes; with `hard`, removes it from an event that was never published.
@@ -101,7 +110,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The object was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(async move { elements::delete_own_element(&api, &upload, &[OBJECT]).await }).await?;
+    spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[OBJECT]).await }).await?;
     Ok(success_response(uri.path(), "Object deleted"))
 }
 
@@ -128,7 +137,7 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     let work = async move {
         elements::edit_own_element(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await
     };
-    let changed = run_to_completion(work).await?;
+    let changed = spawn_and_delay_not_found(work).await?;
     Ok(Json(json!({ REFERENCE.key(): elements::element_to_json(changed.event.as_ref(), REFERENCE, &uuid) })))
 }
 
@@ -141,12 +150,12 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     responses((status = 200, description = "The reference was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(async move { elements::delete_own_element(&api, &upload, &[REFERENCE]).await }).await?;
+    spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[REFERENCE]).await }).await?;
     Ok(success_response(uri.path(), "ObjectReference deleted"))
 }
 
 /// The key for detecting duplicate objects: the name and the attribute values.
-fn duplicate_key(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
+fn build_duplicate_key(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
     let text = |value: Option<&Value>| match value {
         Some(Value::String(text)) => text.clone(),
         Some(other) => other.to_string(),
@@ -158,7 +167,7 @@ fn duplicate_key(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
 }
 
 /// The terms that every duplicate of an object has, each as a group of its own.
-fn duplicate_search_terms(object: &Fields) -> Vec<Vec<SearchTerm>> {
+fn build_duplicate_search_terms(object: &Fields) -> Vec<Vec<SearchTerm>> {
     let values = live_attributes(object).filter_map(|attribute| attribute.get("value")?.as_str()).map(str::trim);
     values.filter(|value| !value.is_empty()).map(|value| vec![SearchTerm::Exact(value.to_lowercase())]).collect()
 }

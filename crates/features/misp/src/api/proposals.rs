@@ -9,29 +9,29 @@ use axum::Json;
 use axum::extract::{OriginalUri, RawPathParams, State};
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
-    Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, ElementKind, EventName, Fields,
-    NewAnnotation, Page, ServedEvent, is_true,
+    Annotation, AnnotationTarget, Annotator, ElementKind, EventName, Fields, NewAnnotation, Page, is_true,
 };
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::annotating::AnnotationEdit;
-use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
-use super::error::{ApiError, Result, forbidden_error};
+use super::editing::{PendingVersion, random_uuid};
+use super::error::{ApiError, Result};
 use super::params::MispParams;
+use super::proposal_resolution::{
+    PROPOSAL, Resolution, accept_or_discard_proposal, find_open_proposal, pick_state_fields,
+};
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, run_to_completion, success_response};
+use super::saving::{prepare_and_save, spawn_and_delay_not_found, success_response};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::ids::parse_json_uuid;
 use crate::organisations::account_organisation;
 use crate::reader::{EventReader, EventView, ListingScope};
 
-const PROPOSAL: ElementKind = ElementKind::Proposal;
-
 /// Lists the proposals on all visible events, or on one event whose UUID or number is appended to the path.
-#[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
-pub(super) async fn index(
+#[utoipa::path(get, path = "/shadow_attributes/index", operation_id = "index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
+pub(super) async fn list_proposals(
     State(api): Api,
     caller: Caller,
     path: RawPathParams,
@@ -44,11 +44,11 @@ pub(super) async fn index(
         let reader = &if list.is_pull() { reader.for_redistribution() } else { reader.clone() };
         match event {
             Some(name) => list.add_event_proposals(reader, name)?,
-            None => list.add_all_events(reader)?,
+            None => list.add_proposals_of_all_events(reader)?,
         }
         if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(list.items) }
     };
-    api.read_with_padded_latency(&caller, work).await.map(Json)
+    api.run_and_delay_not_found(&caller, work).await.map(Json)
 }
 
 /// Reads an event's UUID or number from the first path segment that is not a `name:value` parameter.
@@ -120,7 +120,7 @@ impl ProposalList {
     }
 
     /// Adds the proposals on all visible events. Pulling servers get only published ones.
-    fn add_all_events(&mut self, reader: &EventReader<'_>) -> Result<()> {
+    fn add_proposals_of_all_events(&mut self, reader: &EventReader<'_>) -> Result<()> {
         let is_pull = self.is_pull();
         let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
         let mut add = |proposal| self.add_if_on_page(proposal);
@@ -134,14 +134,14 @@ impl ProposalList {
 }
 
 /// Alias of `/shadow_attributes/index`, used by PyMISP.
-#[utoipa::path(get, path = "/shadowAttributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
-pub(super) async fn index_of_clients(
+#[utoipa::path(get, path = "/shadowAttributes/index", operation_id = "index_of_clients", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
+pub(super) async fn list_proposals_alias(
     api: Api,
     caller: Caller,
     path: RawPathParams,
     params: MispParams,
 ) -> Result<Json<Vec<Value>>> {
-    index(api, caller, path, params).await
+    list_proposals(api, caller, path, params).await
 }
 
 /// One proposal.
@@ -153,8 +153,7 @@ pub(super) async fn index_of_clients(
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let found =
-        api.read_with_padded_latency(&caller, move |reader| find_open_proposal(reader, &params.subject)).await?;
+    let found = api.run_and_delay_not_found(&caller, move |reader| find_open_proposal(reader, &params.subject)).await?;
     Ok(Json(json!({ PROPOSAL.key(): found.fields })))
 }
 
@@ -162,12 +161,13 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 #[utoipa::path(
     post,
     path = "/events/pushProposals/{event}",
+    operation_id = "push",
     tag = "Proposals",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [Value],
     responses((status = 200, description = "The number of new or changed proposals.", body = Value))
 )]
-pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
+pub(super) async fn import_pushed_proposals(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
         let pushed = params::parse::<Vec<Fields>>(&upload.body)?;
@@ -182,7 +182,7 @@ pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
         };
         Ok(Json(json!({ "success": failed == 0, "message": message, "counter": stored })))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Shares proposals that a connector has read. Those on an event that is hidden or gone are dropped.
@@ -230,7 +230,9 @@ fn merge_pushed_proposals(
     for fields in pushed {
         // An unusable proposal is counted, and does not stop the others.
         match parse_pushed_proposal(fields, &whole_event, &attributes, annotator) {
-            Some((target, proposal)) => stored += usize::from(store_if_newer(&mut edit, &existing, target, proposal)),
+            Some((target, proposal)) => {
+                stored += usize::from(stage_proposal_if_newer(&mut edit, &existing, target, proposal))
+            }
             None => failed += 1,
         }
     }
@@ -247,7 +249,7 @@ fn parse_pushed_proposal<'t>(
     attributes: &'t HashMap<ObjectUuid, (AnnotationTarget, Fields)>,
     annotator: Annotator<'_>,
 ) -> Option<(&'t AnnotationTarget, NewAnnotation)> {
-    let (target, attribute) = match changed_attribute_uuid(fields) {
+    let (target, attribute) = match parse_changed_attribute_uuid(fields) {
         None => (event, None),
         Some(uuid) => {
             // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they are not
@@ -260,7 +262,7 @@ fn parse_pushed_proposal<'t>(
 }
 
 /// Adds a proposal to `edit`, or updates an older copy. Returns whether it was stored.
-fn store_if_newer(
+fn stage_proposal_if_newer(
     edit: &mut AnnotationEdit<'_, '_>,
     existing: &HashMap<ObjectUuid, &Annotation>,
     target: &AnnotationTarget,
@@ -279,7 +281,7 @@ fn store_if_newer(
 }
 
 /// Returns the attribute that a pushed proposal would change, or `None` if it proposes a new one.
-fn changed_attribute_uuid(proposal: &Fields) -> Option<ObjectUuid> {
+fn parse_changed_attribute_uuid(proposal: &Fields) -> Option<ObjectUuid> {
     if parse_number_or_zero(proposal.get("old_id")) == 0 {
         return None;
     }
@@ -288,7 +290,7 @@ fn changed_attribute_uuid(proposal: &Fields) -> Option<ObjectUuid> {
 
 /// Finds the visible attributes of `event` that any of `proposals` would change.
 fn find_changed_attributes(event: &EventView, proposals: &[Fields]) -> HashMap<ObjectUuid, (AnnotationTarget, Fields)> {
-    let uuids: HashSet<ObjectUuid> = proposals.iter().filter_map(changed_attribute_uuid).collect();
+    let uuids: HashSet<ObjectUuid> = proposals.iter().filter_map(parse_changed_attribute_uuid).collect();
 
     let mut attributes = HashMap::new();
     for portion in event.readable_portions() {
@@ -304,29 +306,33 @@ fn find_changed_attributes(event: &EventView, proposals: &[Fields]) -> HashMap<O
 #[utoipa::path(
     post,
     path = "/shadowAttributes/add/{event}",
+    operation_id = "add",
     tag = "Proposals",
     params(("event" = String, Path, description = "UUID or number of the event")),
     request_body = Value,
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
-pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
+pub(super) async fn propose_new_attribute(State(api): Api, upload: Upload) -> JsonResult {
     let given = upload.parse_fields(PROPOSAL)?;
-    Ok(Json(json!({ PROPOSAL.key(): run_to_completion(save_proposal(api, upload, ElementKind::Event, given)).await? })))
+    Ok(Json(
+        json!({ PROPOSAL.key(): spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Event, given)).await? }),
+    ))
 }
 
 /// Proposes to change an attribute.
 #[utoipa::path(
     post,
     path = "/shadowAttributes/edit/{attribute}",
+    operation_id = "edit",
     tag = "Proposals",
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     request_body = Value,
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
-pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
+pub(super) async fn propose_attribute_change(State(api): Api, upload: Upload) -> JsonResult {
     let given = upload.parse_fields(PROPOSAL)?;
     Ok(Json(
-        json!({ PROPOSAL.key(): run_to_completion(save_proposal(api, upload, ElementKind::Attribute, given)).await? }),
+        json!({ PROPOSAL.key(): spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Attribute, given)).await? }),
     ))
 }
 
@@ -334,13 +340,18 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
 #[utoipa::path(
     post,
     path = "/shadowAttributes/delete/{attribute}",
+    operation_id = "delete",
     tag = "Proposals",
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     responses((status = 200, description = "The proposal was saved.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
+pub(super) async fn propose_attribute_deletion(
+    State(api): Api,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
-    run_to_completion(save_proposal(api, upload, ElementKind::Attribute, given)).await?;
+    spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Attribute, given)).await?;
     Ok(success_response(uri.path(), "The proposal to delete the attribute has been saved"))
 }
 
@@ -389,11 +400,6 @@ fn prepare_proposal(
     Ok((edit.build_pending_version(annotator.is_server)?, (uuid, fields)))
 }
 
-fn pick_state_fields(proposal: &Fields) -> Fields {
-    let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
-    state.map(|(key, value)| (key.clone(), value.clone())).collect()
-}
-
 /// Applies a proposal to a draft of its event, and closes it.
 #[utoipa::path(
     post,
@@ -403,7 +409,7 @@ fn pick_state_fields(proposal: &Fields) -> Fields {
     responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(accept_or_discard_proposal(api, upload, Resolution::Accept)).await?;
+    spawn_and_delay_not_found(accept_or_discard_proposal(api, upload, Resolution::Accept)).await?;
     Ok(success_response(uri.path(), "Proposed change accepted."))
 }
 
@@ -416,104 +422,11 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(accept_or_discard_proposal(api, upload, Resolution::Discard)).await?;
+    spawn_and_delay_not_found(accept_or_discard_proposal(api, upload, Resolution::Discard)).await?;
     Ok(success_response(uri.path(), "Proposal discarded."))
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Resolution {
-    Accept,
-    Discard,
-}
-
-/// Closes the proposal that the path names. An accepted proposal is also applied to a draft of its event.
-async fn accept_or_discard_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
-    let name = upload.subject.clone();
-    let work = move |reader: &EventReader<'_>| {
-        let proposal = find_open_proposal(reader, &name)?;
-        let now = reader.now();
-        let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
-        mark_closed(&mut annotations, &proposal, resolution, now)?;
-        if resolution == Resolution::Discard {
-            return Ok((annotations.build_pending_version(false)?, ()));
-        }
-
-        let edit = begin_edit(reader, EventName::Uuid(proposal.own.event))?;
-        let change = build_proposed_change(&proposal, &edit.view, now)?;
-        Ok((Some(edit.merge(reader.events, &change, annotations.revision)?), ()))
-    };
-    prepare_and_save(&api, &upload.writer, work).await
-}
-
-/// Marks a proposal as closed. The event's owner may accept or discard it; its author may only discard it.
-fn mark_closed(
-    annotations: &mut AnnotationEdit<'_, '_>,
-    proposal: &Annotation,
-    resolution: Resolution,
-    now: UnixSeconds,
-) -> Result<()> {
-    let is_own_proposal = annotations.contains_annotation(proposal);
-    let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
-    if !is_allowed {
-        return Err(forbidden_error(NOT_THEIRS));
-    }
-
-    // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
-    let closed = proposal.closed(now);
-    if is_own_proposal {
-        annotations.revision.update(PROPOSAL, closed.uuid, pick_state_fields(&closed.fields));
-    } else {
-        annotations.add(&proposal.own, closed);
-    }
-    Ok(())
-}
-
-/// Builds the change to `event` that accepting `proposal` makes.
-fn build_proposed_change(proposal: &Annotation, event: &ServedEvent, now: UnixSeconds) -> Result<Vec<u8>> {
-    let element = event.element(EventName::Uuid(proposal.subject)).ok_or_else(not_found_error)?;
-
-    // The accepted content must stay as restricted as the proposal was.
-    let mut fields = proposal.proposed();
-    proposal.own.restrict(&mut fields, Some(&event.target(&element)));
-    if element.kind() != ElementKind::Event {
-        return Ok(element.change(ElementEdit::Fields(json!(fields).to_string().as_bytes()))?);
-    }
-
-    // A proposal on the event itself adds an attribute, which takes the proposal's UUID.
-    if let Some(uuid) = proposal.fields.get("uuid") {
-        fields.insert("uuid".to_owned(), uuid.clone());
-    }
-    let name = fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
-    if name.is_some_and(|name| event.element(name).is_some()) {
-        return Err(forbidden_error("The event has an element with the UUID of this proposal."));
-    }
-
-    let attribute = json!(fields).to_string();
-    Ok(ElementAddition::of_kind(attribute.as_bytes(), ElementKind::Attribute, random_uuid(), now)?.change)
-}
-
-/// Finds an open proposal by number or UUID. A proposal to change an attribute has that attribute's UUID.
-fn find_open_proposal(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
-    let name = EventName::parse(name).ok_or_else(not_found_error)?;
-    let mut found = None;
-    let is_candidate =
-        |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
-    reader.for_each_annotation(ListingScope::AsAuthor, &is_candidate, &mut |proposal| {
-        let uuid = proposal.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
-        if proposal.is_deleted() || !(name.is_of(&proposal.own.uuid) || uuid == Some(name)) {
-            return ControlFlow::Continue(());
-        }
-        found = Some(proposal);
-        ControlFlow::Break(())
-    })?;
-    found.ok_or_else(not_found_error)
 }
 
 /// A number that MISP writes as a string or as a number; 0 for anything else.
 fn parse_number_or_zero(value: Option<&Value>) -> u64 {
     value.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok())).unwrap_or(0)
-}
-
-fn not_found_error() -> ApiError {
-    ApiError::not_found("Invalid proposal.")
 }

@@ -25,15 +25,16 @@ pub(super) async fn stream_pulled_event(
 ) -> Result<Response> {
     let started = Instant::now();
     let output = OutputTarget::for_third_party(surface, CarriedMarkings::Exercise);
-    let response =
-        stream_response(api, caller, output, move |reader, out| write_pulled_event(reader, surface, name, out));
+    let response = stream_response(api, caller, output, move |reader, out| {
+        record_pull_and_write_event(reader, surface, name, out)
+    });
     delay_if_not_found(started, response.await).await
 }
 
 /// Writes one event as JSON for another MISP server, and records that this server has fetched it. `surface` says
 /// whether it uses the sync API or the feed. The output includes sightings (reports that a value was seen), and
 /// tombstones: deletion markers that make the server drop elements which were removed here.
-fn write_pulled_event(
+fn record_pull_and_write_event(
     reader: &EventReader<'_>,
     surface: ExportSurface,
     name: EventName,

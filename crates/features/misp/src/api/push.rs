@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::Api;
 use super::error::{ApiError, Result};
-use super::saving::run_to_completion;
+use super::saving::spawn_and_delay_not_found;
 use super::upload::Upload;
 use crate::reader::EventReader;
 
@@ -41,12 +41,13 @@ fn deserialize_timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::
 #[utoipa::path(
     post,
     path = "/events/filterEventIdsForPush",
+    operation_id = "wanted",
     tag = "Events",
     request_body = Value,
     responses((status = 200, description = "UUIDs of the events to push.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
+pub(super) async fn select_events_to_push(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
     let work = async move {
         let Upload { writer, body, _permit, .. } = upload;
         let offers: Vec<PushOffer> = serde_json::from_slice(&body)
@@ -57,7 +58,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
         pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Keeps the offered events that the server should push. A hidden event is treated like an absent one.
@@ -67,10 +68,10 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
         offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
     let visible = select_visible_events(reader, &offered)?;
 
-    let mut own_versions = reader.source_versions_of_own_events(&offered)?;
+    let mut own_versions = reader.load_own_source_versions(&offered)?;
     for (event, version) in &mut own_versions {
         // If this hub served the event with a raised timestamp, a copy with that timestamp is not a newer version.
-        *version = reader.served_timestamp(event)?.unwrap_or_default().max(*version);
+        *version = reader.load_last_served_timestamp(event)?.unwrap_or_default().max(*version);
     }
 
     let events = offers.into_iter().map(|offer| offer.event);
@@ -94,10 +95,11 @@ fn select_visible_events(reader: &EventReader<'_>, offered: &BTreeSet<ObjectUuid
 #[utoipa::path(
     get,
     path = "/eventReports/add",
+    operation_id = "takes_reports",
     tag = "Events",
     responses((status = 200, description = "A description of the call.", body = Value))
 )]
-pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
+pub(super) async fn advertise_report_support(_: Caller) -> Json<Value> {
     Json(json!({
         "name": "/eventReports/add API description",
         "description": "Event reports are accepted in the `EventReport` list of an event.",

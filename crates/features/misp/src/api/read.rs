@@ -15,7 +15,7 @@ use crate::reader::EventReader;
 pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 impl ApiState {
-    /// Reads on a blocking thread, as this caller.
+    /// Runs `work` on a blocking thread, with a reader that has this caller's rights.
     pub(super) async fn read_as_caller<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -27,7 +27,7 @@ impl ApiState {
             .ok_or_else(ApiError::interrupted)?
     }
 
-    /// Like `read`, for work that grows with the number of events.
+    /// Like [`Self::read_as_caller`], for work that grows with the number of events.
     pub(super) async fn read_bulk<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -37,8 +37,9 @@ impl ApiState {
         self.events.read_as_caller(caller.clone(), output, work).await.ok_or_else(ApiError::interrupted)?
     }
 
-    /// Like `read`, but pads the latency of a not-found result, so that hidden and absent events look alike.
-    pub(super) async fn read_with_padded_latency<T: Send + 'static>(
+    /// Like [`Self::read_as_caller`], but pads the latency of a not-found result, so that hidden and absent events
+    /// look alike.
+    pub(super) async fn run_and_delay_not_found<T: Send + 'static>(
         &self,
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,

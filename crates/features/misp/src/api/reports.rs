@@ -12,7 +12,7 @@ use super::elements::ElementChange;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{run_to_completion, success_response};
+use super::saving::{spawn_and_delay_not_found, success_response};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 use crate::reader::{EventReader, EventView, ListingScope};
@@ -20,14 +20,14 @@ use crate::reader::{EventReader, EventView, ListingScope};
 const REPORT: ElementKind = ElementKind::Report;
 
 /// Lists the reports of all visible events, or of the event `event_id`.
-#[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
-pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
+#[utoipa::path(get, path = "/eventReports/index", operation_id = "index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
+pub(super) async fn serve_report_list(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let event = match params.fields.get("event_id") {
         Some(id) => Some(id.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found)?),
         None => None,
     };
 
-    api.read_with_padded_latency(&caller, move |reader| list_reports(reader, event)).await.map(Json)
+    api.run_and_delay_not_found(&caller, move |reader| list_reports(reader, event)).await.map(Json)
 }
 
 /// Collects the reports of one event or of all. Fails if they are too long for a response.
@@ -91,7 +91,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
     let work = async move { elements::add_elements_to_event(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
-    Ok(elements::addition_response(REPORT, run_to_completion(work).await?))
+    Ok(elements::build_addition_response(REPORT, spawn_and_delay_not_found(work).await?))
 }
 
 /// Changes a report.
@@ -110,7 +110,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     given.remove("timestamp");
     let make = move |report: &Element<'_>| ElementChange::from_fields(report, &given.into());
     let work = async move { elements::edit_own_element(&api, &upload.writer, &[REPORT], name, make).await };
-    Ok(run_to_completion(work).await?.to_response())
+    Ok(spawn_and_delay_not_found(work).await?.to_response())
 }
 
 /// Soft-deletes a report; with `hard`, removes it from an event that was never published.
@@ -123,7 +123,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let changed =
-        run_to_completion(async move { elements::delete_own_element(&api, &upload, &[REPORT]).await }).await?;
+        spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[REPORT]).await }).await?;
     let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
     let how = if remains { "soft" } else { "hard" };
     Ok(success_response(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))

@@ -34,7 +34,7 @@ pub(super) struct SavedEvent {
 }
 
 /// Finishes a write even if the client disconnects, and pads not-found latency.
-pub(super) async fn run_to_completion<T: Send + 'static>(
+pub(super) async fn spawn_and_delay_not_found<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
     let started = Instant::now();

@@ -4,81 +4,67 @@ mod decay;
 mod detail;
 mod detection;
 pub(super) mod download;
+mod execution;
 mod matches;
 mod output_options;
 mod results;
 mod url;
 
-use std::borrow::Cow;
-use std::io::Write;
-use std::ops::ControlFlow;
-
 use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search_latency;
-use cresset_hub::access::{ObjectHandle, Query, ReadLane};
-use cresset_hub::publish::Publisher;
-use cresset_interop::misp::server::{
-    Fields, IndexFeature, Page, RestSearchScope, ResultOrder, SearchCriteria, ServedEvent, SightingsByAttribute,
-    SortKey,
-};
-use cresset_interop::misp::warninglist::WarningLists;
-use cresset_interop::stix::{BundleWriter, EventConverter, SharedStixObjects};
-use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::StoreError;
-use serde_json::Value;
+use cresset_hub::access::ReadLane;
+use cresset_interop::misp::server::{Fields, IndexFeature, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
-use self::detection::DetectionResultFilter;
+use self::execution::write_search_results;
 use self::output_options::{ReturnFormat, SearchOutputOptions};
-use self::results::{PagePosition, RestSearchPage};
 use super::error::{ApiError, Result};
-use super::events::{response_write_error, write_event_json};
 use super::params::MispParams;
-use super::streaming::{ResponseWriter, stream_response};
+use super::streaming::stream_response;
 use super::{Api, schemas};
-use crate::contributions::ContributionError;
-use crate::organisations::host_organisation;
-use crate::reader::{EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
 
 /// Searches events.
 #[utoipa::path(
     method(get, post),
     path = "/events/restSearch",
+    operation_id = "events",
     tag = "Search",
     request_body = schemas::RestSearchFilters,
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn events(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    rest_search(api, caller, params, RestSearchScope::Events).await
+pub(super) async fn search_events(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    serve_rest_search(api, caller, params, RestSearchScope::Events).await
 }
 
 /// Searches attributes across events.
 #[utoipa::path(
     method(get, post),
     path = "/attributes/restSearch",
+    operation_id = "attributes",
     tag = "Search",
     request_body = schemas::RestSearchFilters,
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn attributes(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    rest_search(api, caller, params, RestSearchScope::Attributes).await
+pub(super) async fn search_attributes(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    serve_rest_search(api, caller, params, RestSearchScope::Attributes).await
 }
 
 /// Searches objects across events.
 #[utoipa::path(
     method(get, post),
     path = "/objects/restSearch",
+    operation_id = "objects",
     tag = "Search",
     request_body = schemas::RestSearchFilters,
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
-pub(super) async fn objects(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    rest_search(api, caller, params, RestSearchScope::Objects).await
+pub(super) async fn search_objects(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    serve_rest_search(api, caller, params, RestSearchScope::Objects).await
 }
 
-async fn rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSearchScope) -> Result<Response> {
+async fn serve_rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSearchScope) -> Result<Response> {
     stream_search_results(api, caller, url::collect_parameters(params, url::positional_names(scope))?, scope).await
 }
 
@@ -121,423 +107,10 @@ fn parse_search(params: &Fields, scope: RestSearchScope, now: u64) -> Result<(Se
     Ok((criteria, options))
 }
 
-/// Answers MISP's `restSearch`: finds the events, attributes or objects that match `criteria` among those that
-/// `reader` may see. Writes one page of them to `out`, with the HTTP headers, in the format that `options` asks
-/// for, such as JSON, CSV or a block list.
-fn write_search_results(
-    reader: &EventReader<'_>,
-    publisher: &Publisher,
-    criteria: &SearchCriteria,
-    options: &SearchOutputOptions,
-    out: &mut ResponseWriter,
-) -> Result<()> {
-    // Objects of other formats are searched too, as if they were MISP events.
-    let reader = reader.with_other_formats();
-
-    // If only single elements are returned, avoid opening the rest of each event.
-    let reader = &if options.returns_isolated_elements() { reader.for_attribute_search(criteria)? } else { reader };
-
-    // Collect the whole page first, because the headers count its results.
-    let query = reader.build_search_query(criteria)?;
-    let guard = publisher.benign().current_guard();
-    let detection = DetectionResultFilter::new(reader, criteria, options)?;
-    let search = RestSearch {
-        reader,
-        query: &query,
-        criteria,
-        options,
-        warning_lists: guard.warning_lists(),
-        detection_filter: detection.as_ref(),
-    };
-    let page = search.collect_result_page()?;
-
-    // A usage restriction (PAP label) can forbid blocking a value. Tell the client if that is the only reason why
-    // its block list is empty.
-    let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
-    out.headers = options.response_headers(page.count, page.skipped, is_emptied_by_pap);
-    search.write_response(page, out)?;
-
-    // End with the closing brackets of JSON, or with the notice about PAP.
-    out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(response_write_error)
-}
-
 /// Whether a search asks for particular values, elements or words, as opposed to a bulk export.
 fn is_value_lookup(criteria: &SearchCriteria) -> bool {
     let selection = criteria.selection();
     let mut features = selection.required.iter().flatten();
     features.any(|feature| matches!(feature, IndexFeature::Value(_) | IndexFeature::Element(_)))
         || !criteria.required_words().is_empty()
-}
-
-struct RestSearch<'r, 'a> {
-    reader: &'r EventReader<'a>,
-    /// Selects the published events that may match.
-    query: &'r Query,
-    criteria: &'r SearchCriteria,
-    options: &'r SearchOutputOptions,
-    warning_lists: &'r WarningLists,
-    detection_filter: Option<&'r DetectionResultFilter<'r>>,
-}
-
-impl RestSearch<'_, '_> {
-    /// Collects the requested page of results.
-    fn collect_result_page(&self) -> Result<RestSearchPage> {
-        let Self { criteria, options, .. } = *self;
-        if options.format == ReturnFormat::Text && criteria.is_plain() && !options.without_listed {
-            return self.list_values();
-        }
-
-        let mut page = RestSearchPage::new(criteria, options.format);
-        match &criteria.order {
-            Some(order) if order.is_by_event() => self.fill_in_event_order(order, &mut page)?,
-            _ => self.fill_in_listing_order(&mut page)?,
-        }
-
-        if page.is_too_long() {
-            return Err(ApiError::response_too_long());
-        }
-        page.finish_sorting();
-        Ok(page)
-    }
-
-    /// Fills the page in an order that comes from records or index entries, so events are sorted before any is opened.
-    fn fill_in_event_order(&self, order: &ResultOrder, page: &mut RestSearchPage) -> Result<()> {
-        let mut events = Vec::<(SortKey, ObjectUuid)>::new();
-        self.reader.for_each_listed_event(self.listing_scope(), self.query, &mut |listed| {
-            let is_accepted = listed.published_handle().is_none_or(|handle| self.accepts_version(handle));
-            if is_accepted
-                && self.entry_may_match(listed)?
-                && let Some(key) = listed.sort_key(order)?
-            {
-                events.push((key, *listed.uuid()));
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-
-        events.sort_unstable();
-        for (_, uuid) in events {
-            if self.fill_page(self.reader.open_listed_event(self.listing_scope(), uuid)?, page)?.is_break() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Fills the page from the events as they are listed. Reads ahead if every event will be opened.
-    fn fill_in_listing_order(&self, page: &mut RestSearchPage) -> Result<()> {
-        let Self { reader, criteria, query, .. } = *self;
-        let mut visit = |listed: &ListedEvent<'_, '_>| self.add_listed_event(listed, page);
-
-        let opens_every_event = !query.terms.is_empty() || !criteria.asks_for_event_fields();
-        if opens_every_event {
-            // One extra result shows that the page is full.
-            let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
-            reader.for_each_prefetched_event(self.listing_scope(), query, accept, expected, &mut visit)?;
-        } else {
-            reader.for_each_listed_event(self.listing_scope(), query, &mut visit)?;
-        }
-        Ok(())
-    }
-
-    /// Opens an event if it may match, and adds its results. Breaks once the page is full.
-    fn add_listed_event(
-        &self,
-        listed: &ListedEvent<'_, '_>,
-        page: &mut RestSearchPage,
-    ) -> Result<ControlFlow<()>, ContributionError> {
-        match listed.published_handle() {
-            Some(handle) if !self.accepts_version(handle) => Ok(ControlFlow::Continue(())),
-            // Events selected by an index nearly always match, so they are opened without checking their entries first.
-            Some(_) if !self.query.terms.is_empty() => self.fill_page(self.open_if_matching(listed)?, page),
-            _ if self.entry_may_match(listed)? => self.fill_page(listed.open()?, page),
-            _ => Ok(ControlFlow::Continue(())),
-        }
-    }
-
-    /// Returns whether the version and storage time of a published event meet the criteria.
-    fn accepts_version(&self, handle: &ObjectHandle) -> bool {
-        self.criteria.accept_published(handle.object.version, handle.stored)
-    }
-
-    /// Opens a published event, and returns it if it passes the filters on event fields.
-    fn open_if_matching(&self, listed: &ListedEvent<'_, '_>) -> Result<Option<EventView>, ContributionError> {
-        let Some(event) = listed.open()? else { return Ok(None) };
-        if self.criteria.asks_for_event_fields()
-            && !event.to_index_entry().is_some_and(|line| self.criteria.may_hold(&line))
-        {
-            return Ok(None);
-        }
-        Ok(Some(event))
-    }
-
-    /// Whether an event may match, judging by its index entry. That of a published event is read only if needed.
-    fn entry_may_match(&self, listed: &ListedEvent<'_, '_>) -> Result<bool, ContributionError> {
-        if listed.published_handle().is_some() && !self.criteria.asks_for_event_fields() {
-            return Ok(true);
-        }
-        Ok(listed.index_entry()?.is_some_and(|line| self.criteria.may_hold(&line)))
-    }
-
-    /// Adds the matches of an event, if there is one. Breaks once the page is full or too long.
-    fn fill_page(
-        &self,
-        event: Option<EventView>,
-        page: &mut RestSearchPage,
-    ) -> Result<ControlFlow<()>, ContributionError> {
-        let has_room = match event {
-            Some(event) => self.add_matches(&event, page)?,
-            None => true,
-        };
-        Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-    }
-
-    /// Runs a plain search for a list of values, which renders only the events that need it.
-    fn list_values(&self) -> Result<RestSearchPage> {
-        let mut page = RestSearchPage::new(self.criteria, self.options.format);
-        for handle in self.reader.scan_current_versions(self.query) {
-            let handle = &handle?;
-            if self.published_may_match(handle)? && !self.add_values(handle, &mut page)? {
-                break;
-            }
-        }
-
-        if page.is_too_long() { Err(ApiError::response_too_long()) } else { Ok(page) }
-    }
-
-    /// Returns whether a published event may match, without opening it.
-    fn published_may_match(&self, handle: &ObjectHandle) -> Result<bool> {
-        if !self.accepts_version(handle) {
-            return Ok(false);
-        }
-        if !self.criteria.asks_for_event_fields() {
-            return Ok(true);
-        }
-        Ok(self.reader.load_index_entry(handle)?.is_some_and(|line| self.criteria.may_hold(&line)))
-    }
-
-    /// Adds an event's matching values; returns whether the page has room for more.
-    fn add_values(&self, handle: &ObjectHandle, page: &mut RestSearchPage) -> Result<bool> {
-        // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
-        if let Some(mut indicators) = self.reader.find_plain_matches(handle, self.criteria)? {
-            if let Some(filter) = self.detection_filter {
-                filter.retain(handle, &mut indicators)?;
-            }
-            return Ok(page.add_results(matches::render_block_list(indicators)));
-        }
-
-        let Some(event) = self.reader.load_content(handle)? else { return Ok(true) };
-        Ok(self.add_matches(&event, page)?)
-    }
-
-    /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
-    fn listing_scope(&self) -> ListingScope {
-        let is_for_people = matches!(self.options.format, ReturnFormat::Json | ReturnFormat::Csv);
-        let with_drafts = is_for_people && !self.criteria.asks_for_published();
-        if with_drafts { ListingScope::WithDrafts } else { ListingScope::Published }
-    }
-
-    /// Whether the search would have a result if PAP allowed it.
-    fn is_limited_by_pap(&self) -> Result<bool> {
-        let mut criteria = self.criteria.clone();
-        criteria.page = Page { limit: Some(1), before: 0 };
-        criteria.order = None;
-        let probe = RestSearch { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
-        Ok(!probe.collect_result_page()?.is_empty())
-    }
-
-    /// Adds an event's matches to the results; returns whether the page has room for more.
-    fn add_matches(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        if self.options.scope != RestSearchScope::Events {
-            return self.add_elements(event, page);
-        }
-        if !self.matches_after_filtering(event)? {
-            return Ok(true);
-        }
-
-        match self.options.format {
-            // These formats have one result for each event. The others list its attributes.
-            ReturnFormat::Json | ReturnFormat::Stix => self.add_event(event, page),
-            _ => self.add_elements(event, page),
-        }
-    }
-
-    /// Adds an event's matching attributes or objects; returns whether the page has room for more.
-    fn add_elements(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        let mut sightings = self.load_sightings(event)?;
-        for portion in event.readable_portions() {
-            let mut portion = self.filter_portion(portion)?;
-            if self.options.with_sightings {
-                portion.to_mut().add_sightings(&mut sightings);
-            }
-
-            let has_room =
-                page.add_results(matches::find_and_render(&portion, self.criteria, self.options, self.warning_lists));
-            if !has_room || page.is_too_long() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Whether an event still matches after the detection and warning-list filters.
-    fn matches_after_filtering(&self, event: &EventView) -> Result<bool, StoreError> {
-        for portion in event.readable_portions().filter(|portion| self.criteria.accept_event(portion)) {
-            if self.criteria.accept_event(&*self.filter_portion(portion)?) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Adds a whole event; a large one is rendered only when it is written.
-    fn add_event(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        match (page.count_next_result(), event) {
-            (PagePosition::Before, _) => Ok(true),
-            (PagePosition::After, _) => Ok(false),
-            (PagePosition::On, EventView::Large(_)) => {
-                page.large_events.push((std::mem::take(&mut page.text), *event.uuid()));
-                Ok(true)
-            }
-            // Writing to memory cannot fail.
-            (PagePosition::On, EventView::Small(_)) => {
-                Ok(self.write_event(event, self.load_sightings(event)?, &mut page.shared, &mut page.text)?.is_ok())
-            }
-        }
-    }
-
-    /// Writes one event of a search result as MISP JSON or STIX, filtered and enriched as the search asks. `shared`
-    /// collects the STIX objects that several events have in common. The outer error comes from the store, the
-    /// inner one from writing to `out`.
-    fn write_event(
-        &self,
-        event: &EventView,
-        mut sightings: SightingsByAttribute,
-        shared: &mut SharedStixObjects,
-        out: &mut dyn Write,
-    ) -> Result<Result<()>, StoreError> {
-        // Related events are looked up only on request, and only for JSON.
-        let with_related = self.options.with_related && self.options.format == ReturnFormat::Json;
-        let mut related = if with_related { self.reader.find_related(event)? } else { RelatedEvents::default() };
-
-        // A large event is written in portions. This callback prepares each of them.
-        let mut store_error = None;
-        let change = |portion: &mut ServedEvent| {
-            // This callback cannot fail. So that nothing unfiltered is written, empty the portion and fail afterwards.
-            if let Some(filter) = self.detection_filter
-                && let Err(error) = filter.filter_and_score(portion)
-            {
-                portion.retain(|_| false);
-                store_error = Some(error);
-            }
-            self.enrich_and_trim_portion(portion, &mut sightings, &mut related);
-        };
-
-        let written = match self.options.format {
-            ReturnFormat::Stix => write_stix(event, change, shared, out),
-            _ => write_event_json(event, change, &Fields::new(), out),
-        };
-
-        // Now report the error that the callback could not return.
-        match store_error {
-            Some(error) => Err(error),
-            None => Ok(written),
-        }
-    }
-
-    /// Adds the requested context to a portion of an event, and removes what was not asked for.
-    fn enrich_and_trim_portion(
-        &self,
-        portion: &mut ServedEvent,
-        sightings: &mut SightingsByAttribute,
-        related: &mut RelatedEvents,
-    ) {
-        portion.add_sightings(sightings);
-        if self.options.without_listed {
-            self.remove_warning_listed(portion);
-        }
-        related.add_to(portion);
-
-        self.criteria.narrow(portion);
-        if self.criteria.metadata {
-            portion.retain_metadata();
-        }
-        self.options.detail.apply_to_element(portion.fields_mut(), self.warning_lists);
-    }
-
-    fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
-        if self.options.format != ReturnFormat::Stix {
-            return self.write_results(&mut page, out);
-        }
-        let mut bundle = BundleWriter::new(out);
-        self.write_results(&mut page, &mut bundle)?;
-        bundle.finish(page.shared, &host_organisation(&self.reader.events.hub)).map_err(response_write_error)
-    }
-
-    fn write_results(&self, page: &mut RestSearchPage, out: &mut dyn Write) -> Result<()> {
-        out.write_all(self.options.body_prefix().as_bytes()).map_err(response_write_error)?;
-        for (before, uuid) in &page.large_events {
-            out.write_all(before).map_err(response_write_error)?;
-            // For a slow client this runs much later, so reread the event under the current policy. If it is gone, the response
-            // fails.
-            let event = self
-                .reader
-                .with_current_policy()
-                .open_listed_event(self.listing_scope(), *uuid)?
-                .ok_or_else(ApiError::interrupted)?;
-            self.write_event(&event, self.load_sightings(&event)?, &mut page.shared, out)??;
-        }
-        out.write_all(&page.text).map_err(response_write_error)
-    }
-
-    fn load_sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
-        let seen = if self.options.with_sightings { self.reader.load_sightings_with_draft(event)? } else { Vec::new() };
-        Ok(seen.into_iter().collect())
-    }
-
-    fn filter_portion<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Result<Cow<'e, ServedEvent>, StoreError> {
-        if self.options.without_listed {
-            self.remove_warning_listed(portion.to_mut());
-        }
-        match self.detection_filter {
-            Some(screen) => screen.apply_copy_on_write(portion),
-            None => Ok(portion),
-        }
-    }
-
-    fn remove_warning_listed(&self, portion: &mut ServedEvent) {
-        portion.retain(|element| detail::find_warnings(element, self.warning_lists).is_empty());
-    }
-}
-
-/// Converts a MISP event to STIX objects, and writes them separated by commas, as members of a JSON array that the
-/// caller opens and closes. To bound memory, the event is read in portions, each of which `change` may edit first.
-/// Objects that several events have in common go to `shared` instead, to be written only once.
-fn write_stix(
-    event: &EventView,
-    mut change: impl FnMut(&mut ServedEvent),
-    shared: &mut SharedStixObjects,
-    out: &mut dyn Write,
-) -> Result<()> {
-    let mut separator = "";
-    let mut write = |object: &Value| {
-        write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(response_write_error)
-    };
-
-    let mut converter = EventConverter::default();
-    let mut metadata = None;
-    for portion in event.portions() {
-        let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
-        change(&mut portion);
-        converter.add(&portion).iter().try_for_each(&mut write)?;
-
-        // The content is written. Keep only the event's general fields, such as its title.
-        portion.retain_metadata();
-        metadata = Some(portion);
-    }
-
-    // The report that ties the objects together needs only the event's metadata, which every portion has.
-    let report = converter.finish(&metadata.ok_or_else(ApiError::event_not_found)?);
-    report.shared.into_iter().for_each(|object| shared.add(object));
-    report.results.iter().flatten().try_for_each(write)
 }

@@ -19,8 +19,8 @@ use crate::organisations::{account_organisation, host_organisation};
 const MISP_VERSION: &str = "2.5.1";
 
 /// Returns the compatible MISP version and the caller's permissions.
-#[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
-pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
+#[utoipa::path(get, path = "/servers/getVersion", operation_id = "version", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
+pub(super) async fn get_version_and_permissions(State(api): Api, account: Caller) -> Json<Value> {
     Json(json!({
         "version": MISP_VERSION,
         "pymisp_recommended_version": MISP_VERSION,
@@ -37,20 +37,20 @@ pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
 }
 
 /// The recommended version of PyMISP.
-#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
-pub(super) async fn client_version() -> Json<Value> {
+#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", operation_id = "client_version", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
+pub(super) async fn get_recommended_pymisp_version() -> Json<Value> {
     Json(json!({ "version": MISP_VERSION }))
 }
 
 /// The attribute types and categories of MISP, with the defaults of each type.
-#[utoipa::path(get, path = "/attributes/describeTypes.json", tag = "Server", responses((status = 200, description = "The types, in `result`.", body = Value)))]
-pub(super) async fn types() -> Json<Value> {
+#[utoipa::path(get, path = "/attributes/describeTypes.json", operation_id = "types", tag = "Server", responses((status = 200, description = "The types, in `result`.", body = Value)))]
+pub(super) async fn describe_attribute_types() -> Json<Value> {
     Json(json!({ "result": attribute_types::describe_attribute_types() }))
 }
 
 /// Echoes a text, for a server's connection test.
-#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::EchoRequest, responses((status = 200, description = "The request as the server received it.", body = schemas::EchoResponse)))]
-pub(super) async fn echo(headers: HeaderMap, params: MispParams) -> Json<Value> {
+#[utoipa::path(post, path = "/servers/postTest", operation_id = "echo", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::EchoRequest, responses((status = 200, description = "The request as the server received it.", body = schemas::EchoResponse)))]
+pub(super) async fn echo_connection_test(headers: HeaderMap, params: MispParams) -> Json<Value> {
     let header =
         |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
     let text = params.fields.get("testString").cloned().unwrap_or_default();
@@ -62,12 +62,13 @@ pub(super) async fn echo(headers: HeaderMap, params: MispParams) -> Json<Value> 
 #[utoipa::path(
     get,
     path = "/users/view/{user}",
+    operation_id = "user",
     tag = "Accounts",
     params(("user" = String, Path, description = "`me`, or the caller's numeric id", example = "me")),
     responses((status = 200, description = "The caller.", body = schemas::Account))
 )]
-pub(super) async fn user(account: Caller, Path(user): Path<String>) -> JsonResult {
-    let id = user_number(&account);
+pub(super) async fn view_own_user(account: Caller, Path(user): Path<String>) -> JsonResult {
+    let id = derive_numeric_user_id(&account);
     let params = user.strip_suffix(".json").unwrap_or(&user);
     if params != "me" && params != id {
         return Err(ApiError::not_found("Invalid user"));
@@ -76,14 +77,14 @@ pub(super) async fn user(account: Caller, Path(user): Path<String>) -> JsonResul
 }
 
 /// Lists the caller's own account only. Administrators manage others at `/accounts`.
-#[utoipa::path(get, path = "/admin/users/index", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
-pub(super) async fn users(account: Caller) -> Json<Vec<Value>> {
+#[utoipa::path(get, path = "/admin/users/index", operation_id = "users", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
+pub(super) async fn list_own_user(account: Caller) -> Json<Vec<Value>> {
     Json(vec![user_to_json(&account)])
 }
 
 /// The caller's role.
-#[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleListItem])))]
-pub(super) async fn roles(account: Caller) -> Json<Value> {
+#[utoipa::path(get, path = "/roles/index", operation_id = "roles", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleListItem])))]
+pub(super) async fn list_own_role(account: Caller) -> Json<Value> {
     Json(json!([{ "Role": role_to_json(&account) }]))
 }
 
@@ -91,7 +92,7 @@ fn user_to_json(account: &Account) -> Value {
     let organisation = account_organisation(account);
     json!({
         "User": {
-            "id": user_number(account),
+            "id": derive_numeric_user_id(account),
             "org_id": number_of(&organisation.uuid).to_string(),
             "email": account.name,
             "authkey": "*****",
@@ -138,8 +139,8 @@ fn role_to_json(account: &Account) -> Value {
 }
 
 /// The hub's organisation and the caller's.
-#[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationListItem])))]
-pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Value> {
+#[utoipa::path(get, path = "/organisations/index", operation_id = "organisations", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationListItem])))]
+pub(super) async fn list_host_and_own_organisations(State(api): Api, account: Caller) -> Json<Value> {
     let own = account_organisation(&account);
     let host = host_organisation(&api.hub);
     let others = (own.uuid != host.uuid).then_some(own);
@@ -150,11 +151,12 @@ pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Valu
 #[utoipa::path(
     get,
     path = "/organisations/view/{organisation}",
+    operation_id = "organisation",
     tag = "Accounts",
     params(("organisation" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The organisation.", body = schemas::OrganisationListItem))
 )]
-pub(super) async fn organisation(State(api): Api, account: Caller, params: MispParams) -> JsonResult {
+pub(super) async fn view_organisation(State(api): Api, account: Caller, params: MispParams) -> JsonResult {
     let name = EventName::parse(&params.subject);
     let known = [account_organisation(&account), host_organisation(&api.hub)];
     let found = known.into_iter().find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
@@ -172,7 +174,7 @@ fn organisation_to_json(organisation: &Organisation) -> Value {
 }
 
 /// The numeric id of an account, derived from its pseudonym.
-fn user_number(account: &Account) -> String {
+fn derive_numeric_user_id(account: &Account) -> String {
     let mut uuid = [0; 16];
     uuid.iter_mut().zip(account.id.as_bytes()).for_each(|(target, byte)| *target = *byte);
     number_of(&ObjectUuid(uuid)).to_string()

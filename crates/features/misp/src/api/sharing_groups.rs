@@ -19,12 +19,13 @@ use crate::organisations::{account_organisation, host_organisation};
 #[utoipa::path(
     get,
     path = "/sharing_groups/index",
+    operation_id = "index",
     tag = "Sharing groups",
     responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]
-pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
+pub(super) async fn list_groups(State(api): Api, account: Caller) -> Json<Value> {
     let groups: Vec<Value> =
-        visible_groups(&api, &account).values().map(|group| group_to_json(&api, &account, group)).collect();
+        collect_visible_groups(&api, &account).values().map(|group| group_to_json(&api, &account, group)).collect();
     Json(json!({ "response": groups }))
 }
 
@@ -32,11 +33,12 @@ pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
 #[utoipa::path(
     get,
     path = "/sharingGroups/index",
+    operation_id = "index_of_clients",
     tag = "Sharing groups",
     responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]
-pub(super) async fn index_of_clients(api: Api, caller: Caller) -> Json<Value> {
-    index(api, caller).await
+pub(super) async fn list_groups_alias(api: Api, caller: Caller) -> Json<Value> {
+    list_groups(api, caller).await
 }
 
 /// One sharing group.
@@ -48,7 +50,7 @@ pub(super) async fn index_of_clients(api: Api, caller: Caller) -> Json<Value> {
     responses((status = 200, description = "The sharing group.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<String>) -> JsonResult {
-    let groups = visible_groups(&api, &account);
+    let groups = collect_visible_groups(&api, &account);
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
     let group = name.and_then(|name| groups.values().find(|group| name.is_of(&portable_group_uuid(group))));
     let group = group.ok_or_else(|| ApiError::not_found("Invalid sharing group."))?;
@@ -56,7 +58,7 @@ pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<Stri
 }
 
 /// The sharing groups visible to an account: all of the hub's for its own organisation, else only the account's.
-fn visible_groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
+fn collect_visible_groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
     let snapshot = api.hub.membership();
     let known = snapshot.groups.values().filter(|group| account.kind.is_own() || account.groups.contains(&group.id));
     known.map(|group| (portable_group_uuid(group), group.clone())).collect()

@@ -1,6 +1,6 @@
 //! Sightings: reported by accounts, passed on by MISP servers, and visible to those who see the attribute.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use axum::Json;
@@ -10,26 +10,21 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
-use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{
-    EventName, ServedEvent, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid,
-    pushed_sightings,
+    EventName, SightingCriteria, SightingReport, SightingReportSubject, pushed_sightings,
 };
-use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
 use super::params::MispParams;
-use super::read::RESPONSE_BYTES_MAX;
 use super::saving::success_response;
+use super::sighting_search::{SightingScope, find_sightings};
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, SightingReporterScope};
 
 /// Largest list of sightings that a server pushes at once.
 const PUSHED_BYTES_MAX: usize = 8 << 20;
-/// Estimated size of a sighting without its attribute and event.
-const LINE_BYTES: usize = 512;
 /// Maximum size of the list of sighting UUIDs that a server offers.
 const OFFERED_BYTES_MAX: usize = 1 << 20;
 
@@ -66,12 +61,13 @@ pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> 
 #[utoipa::path(
     post,
     path = "/sightings/add/{attribute}",
+    operation_id = "add_to",
     tag = "Sightings",
     params(("attribute" = String, Path, description = "UUID or number")),
     request_body = schemas::NewSighting,
     responses((status = 200, description = "The sighting.", body = schemas::SightingListItem))
 )]
-pub(super) async fn add_to(api: Api, caller: Caller, params: MispParams) -> JsonResult {
+pub(super) async fn add_to_attribute(api: Api, caller: Caller, params: MispParams) -> JsonResult {
     add(api, caller, params).await
 }
 
@@ -94,11 +90,12 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) 
 #[utoipa::path(
     method(get, post),
     path = "/sightings/listSightings",
+    operation_id = "list",
     tag = "Sightings",
     request_body = schemas::SightingSubject,
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
-pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
+pub(super) async fn list_for_event_or_attribute(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let criteria = parse_criteria_without_time_limit(&api, params.fields.clone())?;
     if criteria.subjects.is_none() {
         return Err(ApiError::bad_request("Specify the event or attribute in `id`."));
@@ -111,10 +108,11 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) ->
 #[utoipa::path(
     method(get, post),
     path = "/sightings/index",
+    operation_id = "index",
     tag = "Sightings",
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
+pub(super) async fn list_all_visible(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     list_sightings(&api, caller, parse_criteria_without_time_limit(&api, params.fields)?, SightingScope::Anything).await
 }
 
@@ -136,12 +134,13 @@ pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Resu
 #[utoipa::path(
     method(get, post),
     path = "/sightings/restSearch/{context}",
+    operation_id = "search_context",
     tag = "Sightings",
     params(("context" = String, Path, description = "`event` or `attribute`", example = "event")),
     request_body = schemas::SightingFilters,
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::ResultListResponse))
 )]
-pub(super) async fn search_context(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+pub(super) async fn search_by_event_or_attribute(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let context = SightingScope::parse(&params.subject)?;
     search_in_scope(api, caller, params, context).await
 }
@@ -171,32 +170,6 @@ async fn search_in_scope(
     Ok(([(RESULT_COUNT, count.to_string())], Json(json!({ "response": lines }))).into_response())
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SightingScope {
-    Event,
-    Attribute,
-    Anything,
-}
-
-impl SightingScope {
-    fn parse(text: &str) -> Result<Self> {
-        match text {
-            "event" => Ok(Self::Event),
-            "attribute" => Ok(Self::Attribute),
-            _ => Err(ApiError::bad_request("Invalid context: expected `event` or `attribute`.")),
-        }
-    }
-}
-
-struct SightingWithContext {
-    sighting: ServedSighting,
-    value: Value,
-    /// The sighted attribute, if requested.
-    attribute: Option<Value>,
-    /// The event's metadata, if requested.
-    event: Option<Value>,
-}
-
 fn parse_criteria_without_time_limit(
     api: &ApiState,
     mut fields: serde_json::Map<String, Value>,
@@ -215,233 +188,18 @@ async fn list_sightings(
     Ok(Json(found.iter().map(|found| found.sighting.listed_numbered(api.events.ids.numbering())).collect()))
 }
 
-/// Returns the requested page of matching sightings (reports that a value was seen), newest first. `context` says
-/// whether `criteria.subjects` names events or attributes. `is_pull` means that the caller is a MISP server that
-/// synchronises.
-async fn find_sightings(
-    api: Arc<ApiState>,
-    caller: Caller,
-    criteria: SightingCriteria,
-    context: SightingScope,
-    is_pull: bool,
-) -> Result<Vec<SightingWithContext>> {
-    let started = Instant::now();
-    let found = api.read_as_caller(&caller, move |reader| {
-        // What the caller may see depends on the use.
-        let reader = &match criteria.subjects {
-            // A server passes the sightings on to others.
-            _ if is_pull => reader.for_redistribution(),
-
-            // The caller has named what it wants, which may also be stored in a format other than MISP's.
-            Some(_) => reader.with_other_formats(),
-
-            // In a search across all events, the results are shown without their events' handling labels.
-            None => reader.with_other_formats().for_unmarked_output(),
-        };
-        let collector = SightingCollector { reader, criteria: &criteria, is_pull, sightings: Vec::new(), bytes: 0 };
-        let mut found = collector.collect(context)?;
-
-        found.sort_by_key(|found| std::cmp::Reverse(found.sighting.sighting.seen));
-        Ok(found.into_iter().skip(criteria.page.skipped()).take(criteria.page.taken()).collect::<Vec<_>>())
-    });
-    let found = found.await?;
-
-    if found.is_empty() {
-        // Pad the latency so that hidden and absent events look alike.
-        pad_latency(started).await;
-    }
-    Ok(found)
-}
-
-/// Collects matching sightings event by event, up to the size limit of a response.
-struct SightingCollector<'r, 'a> {
-    reader: &'r EventReader<'a>,
-    criteria: &'r SightingCriteria,
-    /// The caller is a server that pulls, and gets no drafts.
-    is_pull: bool,
-    sightings: Vec<SightingWithContext>,
-    bytes: usize,
-}
-
-impl SightingCollector<'_, '_> {
-    /// Collects the sightings of the requested events or attributes, or of all events if none are named.
-    fn collect(mut self, scope: SightingScope) -> Result<Vec<SightingWithContext>> {
-        let reader = self.reader;
-        match (scope, &self.criteria.subjects) {
-            (SightingScope::Event, Some(events)) => {
-                for name in events {
-                    self.add_event_sightings(reader, *name, None)?;
-                }
-            }
-            (SightingScope::Attribute, Some(attributes)) => {
-                for name in attributes {
-                    self.add_attribute_sightings(*name)?;
-                }
-            }
-            _ => {
-                for event in reader.sighted_events()? {
-                    self.add_event_sightings(reader, EventName::Uuid(event), None)?;
-                }
-            }
-        }
-
-        Ok(self.sightings)
-    }
-
-    /// Adds the sightings of one attribute. Loads only the part of its event that has it.
-    fn add_attribute_sightings(&mut self, name: EventName) -> Result<()> {
-        let reader = self.reader;
-        let Some(location) = reader.find_attribute(name)? else { return Ok(()) };
-        let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
-        self.add_event_sightings(&narrowed, EventName::Uuid(location.event), Some(location.attribute))
-    }
-
-    /// Adds one event's matching sightings (reports that a value was seen) to the search result: all, or those of
-    /// one `attribute`. An event that is absent or hidden from `event_reader` adds nothing. Fails if the result
-    /// grows too large.
-    fn add_event_sightings(
-        &mut self,
-        event_reader: &EventReader<'_>,
-        name: EventName,
-        attribute: Option<ObjectUuid>,
-    ) -> Result<()> {
-        // A MISP server that synchronises (pulls) gets no drafts.
-        let event = if self.is_pull {
-            event_reader.open_published(name)?
-        } else {
-            event_reader.open_draft_or_published(name)?
-        };
-        let Some(event) = event else { return Ok(()) };
-
-        // Attach the requested details of attribute and event one sighting at a time, to stop as soon as the limit
-        // is passed.
-        let sightings = self.load_matching_sightings(&event, attribute)?;
-        for sighting in join_with_context(sightings, &event, self.criteria) {
-            self.bytes += sighting.estimated_bytes();
-            self.sightings.push(sighting);
-            if self.bytes > RESPONSE_BYTES_MAX {
-                return Err(ApiError::response_too_long());
-            }
-        }
-
-        // If the client has disconnected, any error will do to stop the search.
-        if self.reader.is_cancelled() { Err(ApiError::response_too_long()) } else { Ok(()) }
-    }
-
-    /// Loads the sightings of an event that meet the criteria: all, or those of one `attribute`.
-    fn load_matching_sightings(&self, event: &EventView, attribute: Option<ObjectUuid>) -> Result<Vec<ServedSighting>> {
-        let mut sightings = if self.is_pull {
-            self.reader.load_sightings(event.uuid())?
-        } else {
-            self.reader.load_sightings_with_draft(event)?
-        };
-        if let Some(attribute) = attribute {
-            sightings.retain(|served| served.sighting.attribute == attribute);
-        }
-        sightings.retain(|served| self.criteria.accept(served));
-        Ok(sightings)
-    }
-}
-
-/// Joins one event's sightings with the requested attribute and event data.
-fn join_with_context(
-    sightings: Vec<ServedSighting>,
-    event: &EventView,
-    criteria: &SightingCriteria,
-) -> impl Iterator<Item = SightingWithContext> + use<> {
-    let sighted: HashSet<String> = sightings.iter().map(|served| served.sighting.attribute.hyphenated()).collect();
-
-    // Most events have no sightings, and need not be read.
-    let mut context = SightingContext::default();
-    if !sightings.is_empty() {
-        context.add_event(event, &sighted, criteria);
-    }
-
-    // Copy lazily, so that the caller can stop at the size limit.
-    sightings.into_iter().map(move |sighting| context.attach_to(sighting))
-}
-
-/// What one event says about its sighted attributes, by their UUIDs.
-#[derive(Default)]
-struct SightingContext {
-    values: HashMap<String, Value>,
-    attributes: HashMap<String, Value>,
-    event: Option<Value>,
-}
-
-impl SightingContext {
-    /// Copies the requested data from each portion of an event.
-    fn add_event(&mut self, event: &EventView, sighted: &HashSet<String>, criteria: &SightingCriteria) {
-        for portion in event.readable_portions() {
-            self.add_attributes(&portion, sighted, criteria);
-            if criteria.with_event {
-                let mut portion = portion.into_owned();
-                portion.retain_metadata();
-                self.event = Some(Value::Object(portion.fields().clone()));
-            }
-        }
-    }
-
-    /// Copies the value of each sighted attribute and, if requested, the whole attribute.
-    fn add_attributes(&mut self, portion: &ServedEvent, sighted: &HashSet<String>, criteria: &SightingCriteria) {
-        for (_, fields) in portion.attributes() {
-            let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
-            if !sighted.contains(uuid) {
-                continue;
-            }
-
-            self.values.insert(uuid.to_owned(), fields.get("value").cloned().unwrap_or_default());
-            if criteria.with_attribute {
-                self.attributes.insert(uuid.to_owned(), Value::Object(fields.clone()));
-            }
-        }
-    }
-
-    /// Pairs a sighting with a copy of its context.
-    fn attach_to(&self, sighting: ServedSighting) -> SightingWithContext {
-        let uuid = sighting.sighting.attribute.hyphenated();
-        let value = self.values.get(&uuid).cloned().unwrap_or_default();
-        SightingWithContext {
-            sighting,
-            value,
-            attribute: self.attributes.get(&uuid).cloned(),
-            event: self.event.clone(),
-        }
-    }
-}
-
-impl SightingWithContext {
-    fn estimated_bytes(&self) -> usize {
-        let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.to_string().len());
-        LINE_BYTES + self.value.as_str().map_or(0, str::len) + length(&self.attribute) + length(&self.event)
-    }
-
-    /// Renders the sighting for `restSearch`. A server that pulls gets UUIDs in the form that MISP accepts.
-    fn into_search_result(self, api: &ApiState, is_pull: bool) -> Value {
-        let Self { sighting, value, attribute, event } = self;
-        let format_uuid = |stored: &ObjectUuid| if is_pull { portable_uuid(stored) } else { *stored }.hyphenated();
-
-        let mut fields = sighting.with_reporter_numbered(api.events.ids.numbering());
-        fields.insert("value".to_owned(), value);
-        fields.insert("attribute_uuid".to_owned(), format_uuid(&sighting.sighting.attribute).into());
-        fields.insert("event_uuid".to_owned(), format_uuid(&sighting.sighting.event).into());
-        fields.extend(attribute.map(|attribute| ("Attribute".to_owned(), attribute)));
-        fields.extend(event.map(|event| ("Event".to_owned(), event)));
-        json!({ "Sighting": fields })
-    }
-}
-
 /// Returns the offered sightings that this hub already has and the caller may see. A server pushes the others.
 #[utoipa::path(
     post,
     path = "/sightings/filterSightingUuidsForPush/{event}",
+    operation_id = "known",
     tag = "Sightings",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [String],
     responses((status = 200, description = "UUIDs of the known sightings.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn known(
+pub(super) async fn select_known_uuids(
     State(api): Api,
     caller: Caller,
     Path(event): Path<String>,
@@ -450,7 +208,7 @@ pub(super) async fn known(
     let unreadable = |_| ApiError::bad_request("The body is not a list of UUIDs.");
     let offered: Vec<String> =
         serde_json::from_slice(&read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
-    let known = read_visible_event(api, caller, &event, move |reader, event| {
+    let known = run_with_visible_event(api, caller, &event, move |reader, event| {
         let here = reader.load_sightings(event.uuid())?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
         let here: HashSet<String> = here.collect();
         Ok(offered.into_iter().filter(|uuid| here.contains(&uuid.to_ascii_lowercase())).collect())
@@ -462,15 +220,21 @@ pub(super) async fn known(
 #[utoipa::path(
     post,
     path = "/sightings/bulkSaveSightings/{event}",
+    operation_id = "take",
     tag = "Sightings",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [schemas::PushedSighting],
     responses((status = 200, description = "The number of new sightings.", body = Value))
 )]
-pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<String>, body: Body) -> JsonResult {
+pub(super) async fn import_pushed_sightings(
+    State(api): Api,
+    caller: Caller,
+    Path(event): Path<String>,
+    body: Body,
+) -> JsonResult {
     let now = api.hub.now().0;
     let body = read_body(body, PUSHED_BYTES_MAX).await?;
-    let taken = read_visible_event(api, caller, &event, move |reader, event| {
+    let taken = run_with_visible_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| ApiError::bad_request("The body is not a list of sightings."))?;
         Ok(reader.import_sightings(event, seen, SightingReporterScope::Any)?)
@@ -481,14 +245,14 @@ pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<Stri
     }))
 }
 
-async fn read_visible_event<T: Send + 'static>(
+async fn run_with_visible_event<T: Send + 'static>(
     api: Arc<ApiState>,
     caller: Caller,
     event: &str,
     work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let name = EventName::parse(event).ok_or_else(ApiError::event_not_found)?;
-    api.read_with_padded_latency(&caller, move |reader| {
+    api.run_and_delay_not_found(&caller, move |reader| {
         work(reader, &reader.open_published(name)?.ok_or_else(ApiError::event_not_found)?)
     })
     .await

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::elements::{EditedElement, ElementChange, edit_own_element, element_to_json};
 use super::error::{ApiError, Result};
-use super::saving::{run_to_completion, success_response};
+use super::saving::{spawn_and_delay_not_found, success_response};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};
@@ -39,19 +39,29 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
             return Ok(success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
 
-        let name = tag.clone();
-        let attach = move |element: &Element<'_>| {
-            let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
-            Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
-        };
-        let changed = edit_own_element(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
+        let changed = tag_own_element(&api, &caller, element, tag.clone(), is_local).await?;
         let scope = if is_local { "Local" } else { "Global" };
         Ok(success_response(
             uri.path(),
             &format!("{scope} tag {tag} successfully attached to {}.", format_element_name(&changed)),
         ))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
+}
+
+/// Attaches a tag to an element of the caller's organisation.
+async fn tag_own_element(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    element: EventName,
+    tag: String,
+    is_local: bool,
+) -> Result<EditedElement> {
+    let attach = move |element: &Element<'_>| {
+        let change = element.change(ElementEdit::Tag { name: &tag, is_local })?;
+        Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
+    };
+    edit_own_element(api, require_write_access(caller)?, &TAGGABLE, element, attach).await
 }
 
 /// Removes a tag from an event, attribute or object.
@@ -81,7 +91,7 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
             &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
         ))
     };
-    run_to_completion(work).await
+    spawn_and_delay_not_found(work).await
 }
 
 /// Removes a tag from an element of the caller's organisation.

@@ -21,8 +21,8 @@ pub(super) struct TagUsage {
 }
 
 /// Tags in use on anything visible.
-#[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
-pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
+#[utoipa::path(get, path = "/tags/index", operation_id = "index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
+pub(super) async fn list_visible_tags(State(api): Api, caller: Caller) -> JsonResult {
     let tags = count_visible_tags(api, caller).await?;
     Ok(Json(json!({ "Tag": tags.iter().map(tag_to_json).collect::<Vec<Value>>() })))
 }
@@ -46,12 +46,13 @@ pub(super) async fn search(State(api): Api, caller: Caller, params: MispParams) 
 #[utoipa::path(
     post,
     path = "/tags/add",
+    operation_id = "add",
     tag = "Tags",
     request_body = schemas::NewTag,
     responses((status = 200, description = "The tag.", body = Value)),
     extensions(("x-only-reads" = json!(true)))
 )]
-pub(super) async fn add(params: MispParams) -> JsonResult {
+pub(super) async fn validate_and_echo_tag(params: MispParams) -> JsonResult {
     let fields = params.fields.get("Tag").and_then(Value::as_object).unwrap_or(&params.fields);
     let text = |key: &str| fields.get(key).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned);
     let is_set = |key: &str| is_true(fields.get(key)) || text(key).is_some_and(|text| text != "0");
@@ -70,8 +71,8 @@ pub(super) async fn add(params: MispParams) -> JsonResult {
 }
 
 /// The tags and organisations that a server's administrator can choose from for pull rules.
-#[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names of the visible tags and organisations.", body = Value)))]
-pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResult {
+#[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", operation_id = "filtering_rules", tag = "Tags", responses((status = 200, description = "Names of the visible tags and organisations.", body = Value)))]
+pub(super) async fn list_sync_filter_choices(State(api): Api, caller: Caller) -> JsonResult {
     let names = api.read_bulk(&caller, |reader| {
         let mut organisations = BTreeSet::new();
         let mut tags = BTreeSet::new();

@@ -16,10 +16,11 @@ use super::{Api, ApiState, JsonResult};
 #[utoipa::path(
     get,
     path = "/taxonomies/index",
+    operation_id = "index",
     tag = "Tags",
     responses((status = 200, description = "The taxonomies, each with the number of its tags in visible use.", body = [Value]))
 )]
-pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>> {
+pub(super) async fn list_taxonomies(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>> {
     let used = collect_visible_tag_names(&api, caller).await?;
     Ok(Json(api.taxonomies.iter().map(|taxonomy| taxonomy.line(|tag| used.contains(tag))).collect()))
 }

@@ -6,7 +6,7 @@ use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
 use cresset_interop::misp::server::number_of_name;
-use cresset_interop::misp::warninglist::WarningList;
+use cresset_interop::misp::warninglist::{WarningList, WarningLists};
 use serde_json::{Map, Value, json};
 
 use super::error::{ApiError, Result};
@@ -20,10 +20,11 @@ const VALUES_MAX: usize = 5_000;
 #[utoipa::path(
     get,
     path = "/warninglists/index",
+    operation_id = "index",
     tag = "Warning lists",
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
-pub(super) async fn index(State(api): Api, _: Caller) -> Json<Value> {
+pub(super) async fn list_warning_lists(State(api): Api, _: Caller) -> Json<Value> {
     let lists: Vec<Value> =
         api.publisher.benign().current_guard().warning_lists().iter().map(warning_list_to_json).collect();
     Json(json!({ "Warninglists": lists }))
@@ -49,31 +50,40 @@ fn warning_list_to_json(list: &WarningList) -> Value {
 #[utoipa::path(
     post,
     path = "/warninglists/checkValue",
+    operation_id = "check",
     tag = "Warning lists",
     extensions(("x-only-reads" = json!(true))),
     request_body = Vec<String>,
     responses((status = 200, description = "The matching lists by value; an empty array if nothing matches.", body = Value))
 )]
-pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonResult {
+pub(super) async fn look_up_values(State(api): Api, caller: Caller, body: Body) -> JsonResult {
     let values = parse_values(&read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
     let found = api.read_as_caller(&caller, move |_| {
         let guard = publisher.benign().current_guard();
-        let lists = guard.warning_lists();
-
-        let hits = |value: String| {
-            let hits = lists.find_untyped(&value).into_iter().map(|hit| {
-                json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })
-            });
-            let hits: Vec<Value> = hits.collect();
-            (!hits.is_empty()).then(|| (value, Value::Array(hits)))
-        };
-        Ok(values.into_iter().filter_map(hits).collect::<Map<String, Value>>())
+        Ok(find_matches_by_value(guard.warning_lists(), values))
     });
     let found = found.await?;
 
     // PHP writes an empty object like this, and clients count on it.
     Ok(Json(if found.is_empty() { json!([]) } else { Value::Object(found) }))
+}
+
+/// Maps each value that is on a warning list to its matches, in MISP's form.
+fn find_matches_by_value(lists: &WarningLists, values: Vec<String>) -> Map<String, Value> {
+    let mut found = Map::new();
+    for value in values {
+        let mut matches = Vec::new();
+        for hit in lists.find_untyped(&value) {
+            let id = number_of_name(&hit.list.name).to_string();
+            matches.push(json!({ "id": id, "name": hit.list.name, "matched": hit.entry }));
+        }
+
+        if !matches.is_empty() {
+            found.insert(value, Value::Array(matches));
+        }
+    }
+    found
 }
 
 fn parse_values(body: &[u8]) -> Result<Vec<String>> {

@@ -32,8 +32,9 @@ impl PushCandidates {
             Some(state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect())
         };
 
-        let read = connector.read_as_server_account(move |reader| {
-            let (checkpoint, changed) = reader.changed_since(backlog.as_ref().map(|backlog| &backlog.checkpoint))?;
+        let read = connector.run_as_server_account(move |reader| {
+            let (checkpoint, changed) =
+                reader.find_changes_since(backlog.as_ref().map(|backlog| &backlog.checkpoint))?;
             // The events to examine, or `None` for all.
             let events = match (changed, backlog) {
                 (Some(changed), Some(backlog)) => Some(&changed | &backlog.unfinished),

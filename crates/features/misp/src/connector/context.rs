@@ -17,11 +17,11 @@ const MARKED_MAX: usize = 1_000;
 
 /// Whether the server may lack some of an event's custom clusters, analyst data or proposals.
 pub(super) fn needs_context_push(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
-    entry.outcome.is_on_both_sides() && entry.progress().context != context_digest(entry, fingerprint)
+    entry.outcome.is_on_both_sides() && entry.progress().context != compute_context_digest(entry, fingerprint)
 }
 
 /// A digest of the context to push. For an event that came from the server, it covers only annotations by others.
-fn context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
+fn compute_context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
     match entry.outcome.is_from_server() {
         true => fingerprint.annotations,
         false => fingerprint.annotations ^ fingerprint.view ^ fingerprint.version,
@@ -45,12 +45,12 @@ pub(super) async fn push_clusters_and_annotations(
         // We keep a digest of the context that was last sent. Skip the event if it is unchanged, or if the server
         // lacks the event.
         let Some(entry) = state.get(&event).filter(|entry| needs_context_push(entry, fingerprint)) else { continue };
-        let progress = SyncProgress { context: context_digest(entry, fingerprint), ..entry.progress() };
+        let progress = SyncProgress { context: compute_context_digest(entry, fingerprint), ..entry.progress() };
 
         // An event that came from the server needs only what others have added to it.
         let with_own = !entry.outcome.is_from_server();
         let context =
-            connector.read_as_server_account(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
+            connector.run_as_server_account(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
 
         // Only a success records the new digest, so a failed event is tried again in the next run.
@@ -99,7 +99,7 @@ async fn push_event_context(
     }
 
     // Send only the proposals that the server lacks, or still has open although they are closed.
-    let proposals = proposals::select_for_push(server, event, proposals).await?;
+    let proposals = proposals::prepare_unsynced_for_push(server, event, proposals).await?;
     if !proposals.is_empty() {
         push_item(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
     }
@@ -131,7 +131,9 @@ async fn push_item(
     in_path: Option<&ObjectUuid>,
     body: Value,
 ) -> Result<()> {
-    if let Some(reason) = server.check_for_refusal(server.push_related_data(route, in_path, &body).await).await? {
+    if let Some(reason) =
+        server.extract_permanent_refusal(server.push_related_data(route, in_path, &body).await).await?
+    {
         tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected a cluster, note or proposal");
     }
     Ok(())

@@ -100,51 +100,51 @@ impl MispConnector {
     pub(super) async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
         // `state` records how far each event is synchronised. Its lock allows one run at a time.
         let mut guard = self.state.lock().await;
-        let (mut processed, sightings, error) = match self.get_or_load_state(&mut guard) {
-            Ok(state) => {
-                let outcome = match direction {
-                    SyncDirection::Pull => pull::pull_from_source(self, state).await,
-                    SyncDirection::Push | SyncDirection::Update => {
-                        push::push_to_server(self, state, direction, retries).await
-                    }
-                };
-
-                // Even after a failure, report what still waits, and take this run's events and count of sightings
-                // out of the state.
-                self.report_backlog(state);
-                (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
-            }
-
-            Err(fault) => (Vec::new(), 0, Some(fault.into())),
+        let state = match self.get_or_load_state(&mut guard) {
+            Ok(state) => state,
+            Err(error) => return self.build_and_store_report(direction, Vec::new(), 0, Some(&error.into())),
         };
 
+        let outcome = match direction {
+            SyncDirection::Pull => pull::pull_from_source(self, state).await,
+            SyncDirection::Push | SyncDirection::Update => push::push_to_server(self, state, direction, retries).await,
+        };
+
+        // Even after a failure, report what still waits and what this run has done.
+        self.report_backlog(state);
+        let events = state.take_changed();
+        let sightings = std::mem::take(&mut state.sightings);
+        self.build_and_store_report(direction, events, sightings, outcome.as_ref().err())
+    }
+
+    /// Builds the report of a run that has just ended, and keeps a copy for status queries.
+    fn build_and_store_report(
+        &self,
+        direction: SyncDirection,
+        mut events: Vec<EventOutcome>,
+        sightings: usize,
+        error: Option<&ConnectorError>,
+    ) -> SyncReport {
         // Count all outcomes before the list of events is cut short.
-        let outcomes = count_outcomes(&processed);
-        processed.truncate(EVENTS_SHOWN_MAX);
+        let outcomes = count_outcomes(&events);
+        events.truncate(EVENTS_SHOWN_MAX);
 
-        let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
-        let (error, hint) = split_message_and_hint(error.as_ref());
-        let report = SyncReport {
-            direction: if direction == SyncDirection::Pull { "pull" } else { "push" }.to_owned(),
-            finished: self.hub.now().0,
-            outcomes,
-            events: processed,
-            sightings,
-            error,
-            hint,
-            retry_after,
-        };
+        let retry_after = error.and_then(ConnectorError::retry_after);
+        let (error, hint) = split_message_and_hint(error);
+        let direction = if direction == SyncDirection::Pull { "pull" } else { "push" }.to_owned();
+        let finished = self.hub.now().0;
+        let report = SyncReport { direction, finished, outcomes, events, sightings, error, hint, retry_after };
 
         *self.last_report.lock() = Some(report.clone());
         report
     }
 
     /// The outcomes of all events, and the last run.
-    pub fn status(&self) -> Result<ConnectorStatus, StoreError> {
+    pub fn load_status(&self) -> Result<ConnectorStatus, StoreError> {
         // Read from the store: a first run takes long, and locks the copy in memory.
         let state = SyncState::open(self.state_store.clone(), &self.config.id)?;
         let outcomes = state.count_outcomes();
-        let mut events = state.events_needing_attention();
+        let mut events = state.list_events_needing_attention();
         events.truncate(EVENTS_SHOWN_MAX);
         Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last_report.lock().clone() })
     }
@@ -170,7 +170,7 @@ impl MispConnector {
         let capabilities = server.fetch_capabilities().await?;
         let mut warnings = Vec::new();
         if self.config.push {
-            warnings.extend(check_push_permissions(&server, &capabilities).await);
+            warnings.extend(collect_push_permission_warnings(&server, &capabilities).await);
         }
         warnings.extend(self.check_local_organisations(&server).await);
         warnings.extend(sync_links::collect_link_warnings(&server).await);
@@ -189,7 +189,7 @@ impl MispConnector {
     }
 
     /// Reads as the server's account, on a blocking thread.
-    pub(super) async fn read_as_server_account<T: Send + 'static>(
+    pub(super) async fn run_as_server_account<T: Send + 'static>(
         &self,
         work: impl FnOnce(&EventReader<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T> {
@@ -230,7 +230,10 @@ fn count_outcomes(events: &[EventOutcome]) -> BTreeMap<String, usize> {
 }
 
 /// Returns warnings about the permissions that pushing needs and that the API key lacks.
-async fn check_push_permissions(server: &MispServerClient, capabilities: &MispServerCapabilities) -> Vec<String> {
+async fn collect_push_permission_warnings(
+    server: &MispServerClient,
+    capabilities: &MispServerCapabilities,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if !capabilities.can_sync {
         let problem = ConnectorError::NoSync.problem();

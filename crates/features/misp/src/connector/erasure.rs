@@ -24,8 +24,9 @@ impl MispConnector {
         self.follower.follow_removals(handle).await;
     }
 
-    /// Visits the events whose stored sync details contain a value from a data subject request.
-    pub(crate) fn search_subject_data(
+    /// Visits the events whose stored sync details contain a value from a data subject request, and erases the
+    /// details of those for which `visit` returns `true`.
+    pub(crate) fn search_or_erase_subject_data(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
@@ -43,7 +44,10 @@ impl MispConnector {
     }
 
     /// Returns this connector's server as a recipient, if the event was pushed to it.
-    pub(crate) fn recipient_if_pushed(&self, event: &ObjectUuid) -> Result<Option<SubjectDataRecipient>, ServiceError> {
+    pub(crate) fn find_recipient_if_pushed(
+        &self,
+        event: &ObjectUuid,
+    ) -> Result<Option<SubjectDataRecipient>, ServiceError> {
         let recipient = || SubjectDataRecipient { name: self.config.name.clone(), how: "pushed".to_owned() };
         Ok(self.load_pushed_entry(event)?.filter(|entry| entry.progress().was_pushed).map(|_| recipient()))
     }

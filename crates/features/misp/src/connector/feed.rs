@@ -9,8 +9,8 @@ use serde_json::value::RawValue;
 
 use super::json_members::filter_map_members;
 use super::server::{
-    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, body_if_found, parse_index_if_modified,
-    parse_number, read_key, with_if_none_match,
+    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, parse_index_if_modified, parse_number,
+    read_key, take_body_if_found, with_if_none_match,
 };
 use super::{ConnectorConfig, ConnectorError, Result};
 
@@ -39,7 +39,7 @@ impl MispFeedClient {
 
     /// One event; `None` if its file is missing.
     pub(super) async fn fetch_event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
-        body_if_found(
+        take_body_if_found(
             "an event's file",
             self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?,
         )

@@ -1,12 +1,13 @@
 //! Events that this hub published for a server, and that the server no longer lists.
 //!
 //! An event that is being edited stays shared. A deleted or unpublished event is withdrawn, unless many vanish at once: then the
-//! connector only reports them, and an operator calls [`MispConnector::withdraw`].
+//! connector only reports them, and an operator calls [`MispConnector::empty_and_withdraw_event`].
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{EarlierVersion, PublishResponse};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
@@ -48,7 +49,7 @@ pub(super) async fn check_and_withdraw_unlisted(
 
     // `waiting` counts the events that vanished earlier and still await an operator; `gone` has the new ones.
     let waiting = record_withdrawn_and_count_pending(connector, state)?;
-    let gone = find_removed_events(server, state).await?;
+    let gone = find_removed_and_record_edited(server, state).await?;
 
     // If many vanish compared with those still listed, a fault such as lost access is likelier than intent. Leave
     // that to an operator.
@@ -83,11 +84,14 @@ fn format_withdrawal_advice(name: &str, event: &ObjectUuid, is_mass_loss: bool) 
 
 /// Asks the server about unlisted events. Returns those that were deleted or unpublished, and records the others
 /// as being edited.
-async fn find_removed_events(server: &MispServerClient, state: &mut SyncState) -> Result<Vec<(ObjectUuid, SyncEntry)>> {
+async fn find_removed_and_record_edited(
+    server: &MispServerClient,
+    state: &mut SyncState,
+) -> Result<Vec<(ObjectUuid, SyncEntry)>> {
     let mut removed = Vec::new();
     let mut failures = FailureCounter::default();
 
-    for (event, entry) in state.entries_with_outcome(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
+    for (event, entry) in state.list_entries_with_outcome(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
         match classify_unlisted_event(server, &event, &entry).await {
             Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
             Ok(SyncOutcome::Unlisted) => {
@@ -131,7 +135,7 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 fn record_withdrawn_and_count_pending(connector: &MispConnector, state: &mut SyncState) -> Result<usize> {
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
-    for (event, entry) in state.entries_with_outcome(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
+    for (event, entry) in state.list_entries_with_outcome(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
         match connector.publisher.known_versions(&event)?.last() {
             Some(newest) if !newest.is_live_local() => withdrawn.push((event, entry.into_withdrawn())),
             _ => waiting += 1,
@@ -144,16 +148,12 @@ fn record_withdrawn_and_count_pending(connector: &MispConnector, state: &mut Syn
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
 async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
     let detail = format!("{} on the server", entry.outcome.name());
-    let request = connector.withdrawal_request(event, &detail);
+    let request = connector.build_withdrawal_request(event, &detail);
     let publisher = connector.publisher.clone();
     let withdrawals = connector.events.withdrawals.clone();
 
     let work = move || {
-        for (number, _) in
-            publisher.list_held()?.iter().filter(|(_, held)| held.objects.iter().all(|object| object.0 == event))
-        {
-            publisher.cancel_held_publish(*number)?;
-        }
+        cancel_holds_of_event(&publisher, event)?;
 
         // Leave an operator's withdrawal as it is: it must not be undone when the server publishes the event again.
         match publisher.known_versions(&event)?.last() {
@@ -165,6 +165,16 @@ async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, e
     let may_return = cresset_tasks::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
     let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
     Ok(SyncEntry { outcome: SyncOutcome::Withdrawn, detail, may_return, ..entry })
+}
+
+/// Cancels the delayed publishes that contain nothing but `event`.
+fn cancel_holds_of_event(publisher: &Publisher, event: ObjectUuid) -> Result<(), ServiceError> {
+    for (number, held) in publisher.list_held()? {
+        if held.objects.iter().all(|(uuid, _)| *uuid == event) {
+            publisher.cancel_held_publish(number)?;
+        }
+    }
+    Ok(())
 }
 
 /// Describes what happens to the `earlier` versions at other hubs when a new version has no recipients.
@@ -183,7 +193,7 @@ pub(super) fn describe_earlier_versions(
 }
 
 impl MispConnector {
-    fn withdrawal_request(&self, uuid: ObjectUuid, reason: &str) -> LocalWithdrawalRequest {
+    fn build_withdrawal_request(&self, uuid: ObjectUuid, reason: &str) -> LocalWithdrawalRequest {
         let by = format!("connector {}", self.config.name);
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: reason.to_owned(), by }
     }
@@ -192,7 +202,7 @@ impl MispConnector {
     /// shared. First publishes an empty last version, so that every holder deletes its content, and then withdraws
     /// the versions before it. `event` is the UUID that the operator typed. Returns the report on publishing the
     /// empty version.
-    pub async fn withdraw(&self, event: &str) -> Result<PublishResponse, ServiceError> {
+    pub async fn empty_and_withdraw_event(&self, event: &str) -> Result<PublishResponse, ServiceError> {
         let invalid = |_| ServiceError::usage_error(format!("invalid event UUID `{event}`"));
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
 
@@ -215,7 +225,7 @@ impl MispConnector {
 
         // Withdraw the earlier versions only once the empty one is out.
         if report.objects.iter().all(|object| object.refused.is_none()) {
-            let request = self.withdrawal_request(uuid, "deleted or restricted on the server");
+            let request = self.build_withdrawal_request(uuid, "deleted or restricted on the server");
             cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&request, version))?;
 
             // `may_return` lets the event be shared again if the server republishes it.

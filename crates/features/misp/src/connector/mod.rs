@@ -12,6 +12,8 @@ mod context;
 mod control;
 mod erasure;
 mod error;
+mod event_pull;
+mod event_push;
 mod failures;
 mod feed;
 mod json_members;

@@ -33,19 +33,13 @@ pub(super) async fn pull_and_share_proposals(
     // List the proposals since the time at which the last run stopped.
     let now = connector.hub.now().0;
     let since = state.cursor().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
-    let ProposalListing { proposals: listed, is_cut_short } = fetch_proposals_since(server, since).await?;
-    let Some(newest) = listed.iter().filter_map(parse_timestamp).max() else { return Ok(()) };
+    let listing = fetch_proposals_since(server, since).await?;
+    let Some(mut cursor) = listing.compute_next_cursor(since, now) else { return Ok(()) };
 
     let mut creators = source.fetch_local_creators(&connector.config).await?.unwrap_or_default();
     // The server attributes proposals pushed by this hub to the sync user's organisation, so do not pull those back.
     creators.remove(&server.fetch_own_organisation().await?.1);
-    let by_event = group_by_event(connector, listed, &creators)?;
-
-    // The next run resumes after the newest proposal. A list that was cut short may end in the middle of a second,
-    // so repeat that second, as long as we still advance. Stay a little in the past, in case the server's clock is
-    // slow.
-    let listed_until = if is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
-    let mut cursor = listed_until.min(now.saturating_sub(CLOCK_SKEW_S));
+    let by_event = group_local_proposals_by_event(connector, listing.proposals, &creators)?;
 
     // If an event's proposals cannot be imported yet, move the cursor back, within a limit, to list them again.
     let earliest_retry = now.saturating_sub(FIRST_RUN_S);
@@ -88,6 +82,21 @@ struct ProposalListing {
     is_cut_short: bool,
 }
 
+impl ProposalListing {
+    /// Computes the time at which the next run resumes, for a list that began at `since`. Returns `None` if no
+    /// proposal has a timestamp.
+    fn compute_next_cursor(&self, since: u64, now: u64) -> Option<u64> {
+        let newest = self.proposals.iter().filter_map(parse_timestamp).max()?;
+
+        // A list that was cut short may end in the middle of a second, so repeat that second, but still advance.
+        let listed_until =
+            if self.is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
+
+        // Stay a little in the past, in case the server's clock is slow.
+        Some(listed_until.min(now.saturating_sub(CLOCK_SKEW_S)))
+    }
+}
+
 /// Lists the server's proposals from a time on, ordered by time.
 async fn fetch_proposals_since(server: &MispServerClient, since: u64) -> Result<ProposalListing> {
     let mut proposals = Vec::new();
@@ -104,7 +113,7 @@ async fn fetch_proposals_since(server: &MispServerClient, since: u64) -> Result<
 }
 
 /// Groups the proposals of `creators` by their event's UUID at this hub, and drops all others.
-fn group_by_event(
+fn group_local_proposals_by_event(
     connector: &MispConnector,
     proposals: Vec<Fields>,
     creators: &BTreeSet<ObjectUuid>,
@@ -121,7 +130,7 @@ fn group_by_event(
 }
 
 /// The proposals that the server lacks, or still has open although they are closed, in the format of `events/pushProposals`.
-pub(super) async fn select_for_push(
+pub(super) async fn prepare_unsynced_for_push(
     server: &MispServerClient,
     event: &ObjectUuid,
     proposals: Vec<Annotation>,

@@ -1,28 +1,20 @@
 //! Push: sends the server what policy lets this hub's own organisation see. Retractions go first.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::collections::BTreeMap;
 
 use cresset_hub::access::Unavailability;
-use cresset_hub::compressed::CompressedBuffer;
-use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent, in_seconds, lower_distribution};
+use cresset_interop::misp::server::in_seconds;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
-use cresset_provenance::StoreError;
-use serde_json::Value;
 
 use super::backlog::PushCandidates;
+use super::event_push::{VisibleEvent, push_all};
 use super::failures::{FailureCounter, StageErrors};
-use super::remote_copy::RemoteCopy;
 use super::server::{MispServerCapabilities, MispServerClient};
-use super::sync_state::SyncProgress;
-use super::update::{DeletionMode, add_retractions, raise_timestamp_above};
-use super::verify::MissingOnServer;
 use super::{
     ConnectorError, MispConnector, MispSourceKind, Result, SyncDirection, SyncEntry, SyncOutcome, SyncState, context,
-    error_message, retraction, sightings,
+    retraction, sightings,
 };
-use crate::reader::{EventFingerprint, EventReader};
+use crate::reader::EventFingerprint;
 
 const OFFERED_MAX: usize = 1_000;
 
@@ -44,7 +36,7 @@ pub(super) async fn push_to_server(
         return Ok(());
     }
     // If nothing has changed, the server is not contacted.
-    let plan = plan_push(connector, state, is_full_push, retries).await?;
+    let plan = plan_push_and_record_backlog(connector, state, is_full_push, retries).await?;
     if plan.is_empty(state) {
         return Ok(());
     }
@@ -68,7 +60,7 @@ impl PushPlan {
 }
 
 /// Works out what to retract, update and offer, without contacting the server.
-async fn plan_push(
+async fn plan_push_and_record_backlog(
     connector: &MispConnector,
     state: &mut SyncState,
     is_full_push: bool,
@@ -82,7 +74,7 @@ async fn plan_push(
     });
 
     let PushCandidates { visible, hidden, .. } = candidates;
-    let retractions = retraction::select_and_record(connector, state, hidden).await?;
+    let retractions = retraction::select_and_record_retractions(connector, state, hidden).await?;
     let mut due = select_due_events(connector, state, &visible, retries);
     if !is_full_push {
         due.offers.clear();
@@ -127,7 +119,7 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
 fn has_sightings_or_context_to_push(state: &SyncState, visible: &BTreeMap<ObjectUuid, EventFingerprint>) -> bool {
     let lacks_context =
         |(event, fingerprint)| state.get(event).is_some_and(|entry| context::needs_context_push(entry, fingerprint));
-    sightings::events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
+    sightings::find_events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
 }
 
 /// Offers events to the server in batches, and pushes those that it asks for.
@@ -152,8 +144,6 @@ async fn offer_and_push_events(
     }
     Ok(())
 }
-
-type VisibleEvent = (ObjectUuid, EventFingerprint);
 
 struct DueEvents {
     /// Pushed before: the server's copy has to be checked.
@@ -189,7 +179,7 @@ fn select_due_events(
     retries: bool,
 ) -> DueEvents {
     // Taking content back from the server is suspended at times, such as during a passing policy error.
-    let may_retract = retraction::retractions_allowed(connector);
+    let may_retract = retraction::are_retractions_allowed(connector);
     let mut updates = Vec::new();
     let mut offers = Vec::new();
 
@@ -218,367 +208,4 @@ fn select_due_events(
     updates.sort_by_key(failures);
     offers.sort_by_key(failures);
     DueEvents { updates, offers }
-}
-
-/// Pushes each event and records its outcome. Stops after repeated failures.
-async fn push_all(
-    connector: &MispConnector,
-    server: &MispServerClient,
-    state: &mut SyncState,
-    events: Vec<VisibleEvent>,
-    failures: &mut FailureCounter,
-) -> Result<()> {
-    for (event, fingerprint) in events {
-        let previous = state.get(&event).cloned();
-        let push = EventPush { connector, server, event, version: fingerprint.version, previous: previous.as_ref() };
-        if push.previous_progress().was_pushed || push.record_first_attempt(state)? {
-            push.push_and_record_outcome(state, fingerprint.view, failures).await?;
-        }
-    }
-
-    Ok(())
-}
-
-/// The entry for a push that has failed. The count of failures starts again with each version.
-fn failed_push_entry(previous: Option<SyncEntry>, version: u64, error: &ConnectorError) -> SyncEntry {
-    let detail = error_message(error);
-    match previous {
-        // Keep `StillThere` until the server confirms the removal.
-        Some(previous) if previous.outcome == SyncOutcome::StillThere => SyncEntry { detail, ..previous },
-        Some(previous) if previous.version == version => previous.into_failed(SyncOutcome::Failed, detail),
-        _ => SyncEntry::new(version, SyncOutcome::Failed, "").into_failed(SyncOutcome::Failed, detail),
-    }
-}
-
-/// The push of one version of one event.
-struct EventPush<'a> {
-    connector: &'a MispConnector,
-    server: &'a MispServerClient,
-    event: ObjectUuid,
-    version: u64,
-    /// The event's sync state before this push.
-    previous: Option<&'a SyncEntry>,
-}
-
-/// The result of one attempt to update the server's copy. `remaining` counts elements that it must not keep.
-enum UpdateAttempt {
-    Finished(SyncEntry),
-    /// The server may no longer see the event.
-    Hidden,
-    /// Nothing was sent, because it would change nothing.
-    Skipped {
-        remaining: usize,
-    },
-    /// The server accepted the update, but did not apply all deletions.
-    DeletionsIgnored {
-        remaining: usize,
-    },
-}
-
-impl EventPush<'_> {
-    /// Returns the progress that was recorded before this push.
-    fn previous_progress(&self) -> SyncProgress {
-        self.previous.map(SyncEntry::progress).unwrap_or_default()
-    }
-
-    /// Records a first push before it begins, so that a crash cannot leave an untracked copy on the server. Returns
-    /// `false` if the state is full.
-    fn record_first_attempt(&self, state: &mut SyncState) -> Result<bool> {
-        let progress = SyncProgress { was_pushed: true, ..self.previous_progress() };
-        let begun = SyncEntry::new(self.version, SyncOutcome::Failed, "the hub stopped while pushing this event");
-        let left_out = self.record_entry(state, begun, progress)?;
-        if left_out > 0 {
-            let server = &self.connector.config.name;
-            let event = self.event.hyphenated();
-            tracing::warn!(
-                server,
-                event,
-                "event not pushed: the sync state is full, so it could not be retracted later"
-            );
-        }
-        Ok(left_out == 0)
-    }
-
-    /// Pushes the event to the MISP server, and records the outcome in `state`, from which the next run decides
-    /// whether to push again. `view` is a digest of what the server may see of the event, kept to notice later
-    /// changes. An error is counted in `failures`, which decides whether the run goes on.
-    async fn push_and_record_outcome(
-        &self,
-        state: &mut SyncState,
-        view: u64,
-        failures: &mut FailureCounter,
-    ) -> Result<()> {
-        // Assume that the event arrives: the server may store it even if we never get the response.
-        let before = self.previous_progress();
-        let mut progress = SyncProgress { was_pushed: true, ..before };
-
-        match self.push_and_retract_elements(state, &mut progress).await {
-            // The server has answered. If it declined a first push, there is nothing to retract later.
-            Ok(Some(entry)) => {
-                let was_pushed = before.was_pushed || entry.outcome != SyncOutcome::Declined;
-                let verified = SyncProgress { was_pushed, view, failed_updates: 0, is_verified: true, ..progress };
-                self.record_entry(state, entry, verified)?;
-                failures.record_success();
-            }
-            // Withdrawn or restricted meanwhile; the next run handles it.
-            Ok(None) => {
-                let reason = "the event is no longer visible to this connector";
-                self.record_entry(state, SyncEntry::new(self.version, SyncOutcome::Failed, reason), progress)?;
-            }
-            Err(error) => {
-                // Record the failure first, so that it is kept even if the run ends here.
-                let failed = failed_push_entry(self.previous.cloned(), self.version, &error);
-                self.record_entry(state, failed, progress.with_failed_update())?;
-                failures.record_failure_or_abort(error)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Stores the event's entry with `progress`. Returns the number of entries that did not fit.
-    fn record_entry(&self, state: &mut SyncState, entry: SyncEntry, progress: SyncProgress) -> Result<usize> {
-        Ok(state.record_outcomes(vec![(self.event, SyncEntry { marks: Some(progress), ..entry })])?)
-    }
-
-    /// Returns whether an earlier push left this very version on the server.
-    fn was_version_stored(&self) -> bool {
-        let Some(previous) = self.previous else { return false };
-        previous.version == self.version
-            && matches!(previous.outcome, SyncOutcome::Pushed | SyncOutcome::Incomplete | SyncOutcome::StillThere)
-    }
-
-    /// Makes a MISP server's copy of the event match what it may have now: adds or updates the event, and deletes
-    /// (retracts) elements that are no longer allowed there, such as an attribute that became confidential. Returns
-    /// the outcome to record, or `None` if there is nothing to push. After an error, the next run retries.
-    async fn push_and_retract_elements(
-        &self,
-        state: &mut SyncState,
-        progress: &mut SyncProgress,
-    ) -> Result<Option<SyncEntry>> {
-        let mut undeleted = 0;
-
-        // First try to blank each element as well as flag it deleted. Some MISP versions ignore that, so fall back
-        // to the bare flag.
-        for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-            let Some(remote) = self.server.fetch_remote_copy(&self.event).await? else {
-                return self.add_to_server(state, progress).await;
-            };
-
-            match self.update_on_server(remote, deletion).await? {
-                UpdateAttempt::Finished(entry) => return Ok(Some(entry)),
-
-                // The server may no longer see the event at all.
-                UpdateAttempt::Hidden => return Ok(None),
-
-                // Go on to the next way of deleting.
-                UpdateAttempt::DeletionsIgnored { remaining } => undeleted = remaining,
-
-                // Nothing was sent, because it would change nothing. Do not try again now.
-                UpdateAttempt::Skipped { remaining } => {
-                    undeleted = remaining;
-                    break;
-                }
-            }
-        }
-
-        // The server still has `undeleted` elements that it must not keep. Report that as the outcome.
-        let first_attempt = SyncEntry::new(self.version, SyncOutcome::StillThere, "");
-        Ok(Some(retraction::ignored_deletion_entry(self.previous.unwrap_or(&first_attempt), self.version, undeleted)))
-    }
-
-    /// Creates the event on a MISP server that does not have it, and checks what arrived. Returns the outcome to
-    /// record (pushed, incomplete or declined), or `None` if the server may no longer see the event. `progress` is
-    /// updated to say whether this hub created the server's copy.
-    async fn add_to_server(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
-        let Self { connector, server, event, version, .. } = *self;
-
-        // The server had this very version before, so somebody deleted it there. Respect that until there is a new
-        // version.
-        if progress.is_verified && self.was_version_stored() {
-            return Ok(Some(SyncEntry::new(version, SyncOutcome::Declined, "it was deleted on the server")));
-        }
-
-        // Serialise the event, and note what the server should have afterwards.
-        let serialised = connector.read_as_server_account(move |reader| {
-            let Some(body) = serialise_event(reader, event)? else { return Ok(None) };
-            Ok(Some((RemoteCopy::parse_view_response("events/add", &body), body)))
-        });
-        let Some((expected, body)) = serialised.await? else { return Ok(None) };
-        let expected = expected?;
-
-        // Save our intent before sending, because the server may store the event even if the response is lost.
-        progress.was_added = true;
-        state.record_progress(vec![(event, *progress)])?;
-        if let Some(reason) = server.check_for_refusal(server.add_event(body).await).await? {
-            // MISP also answers with an error if it fails after it has stored the event.
-            progress.was_added = server.has_event(&event).await?;
-            let outcome = if progress.was_added { SyncOutcome::Incomplete } else { SyncOutcome::Declined };
-            return Ok(Some(SyncEntry::new(version, outcome, reason)));
-        }
-
-        // Read the event back, because MISP may drop parts of it silently.
-        let stored = server.fetch_remote_copy(&event).await?;
-        Ok(Some(verify_push(version, &expected, stored.as_ref())))
-    }
-
-    /// Makes one attempt to bring `remote`, a MISP server's copy of the event, in line with what that server may
-    /// see now. Sends new content, and deletes what we have since removed or restricted, in the way that `deletion`
-    /// says. Elements that the server's own users added are kept.
-    async fn update_on_server(&self, remote: RemoteCopy, deletion: DeletionMode) -> Result<UpdateAttempt> {
-        let Self { connector, server, event, .. } = *self;
-
-        // Load the event as the server may see it. `known` lists the elements of all our versions, to tell them
-        // from the server's own.
-        let Some(mut body) = connector.read_as_server_account(move |reader| load_document(reader, event)).await? else {
-            return Ok(UpdateAttempt::Hidden);
-        };
-        let known = connector.read_as_server_account(move |reader| reader.collect_known_elements(&event)).await?;
-        let Some(fields) = body.get_mut("Event").and_then(Value::as_object_mut) else {
-            return Ok(UpdateAttempt::Hidden);
-        };
-
-        // Compare the two copies, and mark what the server must delete.
-        let missing = MissingOnServer::from_comparison(&RemoteCopy::from_outgoing_event(fields)?, &remote);
-        let update = add_retractions(fields, &remote, &known, deletion);
-
-        // Each push alerts the server's users, so send nothing that would change nothing.
-        let is_current = missing.describe().is_none() && !update.differs;
-        if let Some(outcome) = self.outcome_if_unchanged(&remote, is_current, &update.removed) {
-            return Ok(outcome);
-        }
-
-        // A proposed change to an attribute would keep its value on the server, so delete such attributes
-        // separately. That advances the server's timestamp, and MISP accepts our update only if it is newer.
-        let is_removed = |element: &ObjectUuid| update.removed.contains(element);
-        if let Some(changed) =
-            retraction::delete_attributes_with_proposals(server, &event, &remote, &is_removed).await?
-        {
-            raise_timestamp_above(fields, changed.saved);
-        }
-
-        // Note what the server should end up with, free its old copy, and send.
-        let expected = RemoteCopy::from_outgoing_event(fields)?;
-        drop(remote);
-        self.send_and_verify_update(body, &expected, &update.removed).await
-    }
-
-    /// Returns the outcome if an update would change nothing. Each push alerts the server's users, so none is sent.
-    fn outcome_if_unchanged(
-        &self,
-        remote: &RemoteCopy,
-        is_current: bool,
-        removed: &BTreeSet<ObjectUuid>,
-    ) -> Option<UpdateAttempt> {
-        if removed.is_empty() {
-            return is_current.then(|| UpdateAttempt::Finished(SyncEntry::new(self.version, SyncOutcome::Pushed, "")));
-        }
-
-        let is_backing_off =
-            self.previous.is_some_and(|entry| entry.version == self.version && retraction::is_backing_off(entry));
-        if !is_current && !is_backing_off {
-            return None;
-        }
-        Some(UpdateAttempt::Skipped { remaining: remote.count_undeleted(&|element| removed.contains(element)) })
-    }
-
-    /// Sends the updated event in `body` to the MISP server, and checks the result. The server should afterwards
-    /// have everything in `expected`, and none of the `removed` elements. Returns `DeletionsIgnored` if some of
-    /// those survive, so that the caller can try another way of deleting them.
-    async fn send_and_verify_update(
-        &self,
-        body: Value,
-        expected: &RemoteCopy,
-        removed: &BTreeSet<ObjectUuid>,
-    ) -> Result<UpdateAttempt> {
-        let Self { server, event, version, .. } = *self;
-        if let Some(reason) = server.check_for_refusal(server.edit_event(&event, &body).await).await? {
-            // A refusal is more serious if it leaves data on the server that must be deleted.
-            let entry = if removed.is_empty() {
-                SyncEntry::new(version, SyncOutcome::Declined, reason)
-            } else {
-                retraction::refused_deletion_entry(version, &reason)
-            };
-            return Ok(UpdateAttempt::Finished(entry));
-        }
-
-        // Events can be huge, so free ours before downloading the server's.
-        drop(body);
-
-        // MISP reports success even if it ignores a part of the update, so read the event back.
-        let stored = server.fetch_remote_copy(&event).await?;
-        let remaining = stored.as_ref().map_or(0, |stored| stored.count_undeleted(&|uuid| removed.contains(uuid)));
-        if remaining > 0 {
-            return Ok(UpdateAttempt::DeletionsIgnored { remaining });
-        }
-        Ok(UpdateAttempt::Finished(verify_push(version, expected, stored.as_ref())))
-    }
-}
-
-/// The outcome of an accepted push, determined by reading back the server's copy.
-fn verify_push(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> SyncEntry {
-    let absent = || Some("the server accepted the event, but does not have it: see the server's audit log".to_owned());
-    match remote.map_or_else(absent, |remote| MissingOnServer::from_comparison(pushed, remote).describe()) {
-        Some(detail) => SyncEntry::new(version, SyncOutcome::Incomplete, detail),
-        None => SyncEntry::new(version, SyncOutcome::Pushed, ""),
-    }
-}
-
-/// The parts of an event that the server is allowed to have, for comparison with its copy.
-fn load_document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
-    let whole = reader.open_and_record_for_push(&event)?.and_then(|event| event.join_portions());
-    Ok(whole.map(|event| into_server_form(event).into_document()))
-}
-
-/// Serialises the parts of an event that the server is allowed to have, portion by portion.
-fn serialise_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
-    // The text stays compressed until the decoded event is dropped.
-    let text = reader.open_and_record_for_push(&event)?.and_then(|event| {
-        let mut text = EventText::default();
-        let mut document = DocumentWriter::new(&mut text).ok()?;
-        for portion in event.portions() {
-            document.add(into_server_form(portion.ok()?.into_owned())).ok()?;
-        }
-        document.finish(&Fields::new()).ok()?;
-        Some(text)
-    });
-    Ok(text.map(|text| text.0.into_bytes()))
-}
-
-/// The JSON of an event, up to the size limit of an object.
-#[derive(Default)]
-struct EventText(CompressedBuffer);
-
-impl Write for EventText {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.uncompressed_len() + bytes.len() > OBJECT_BYTES_MAX as usize {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        self.0.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
-
-/// Converts an event to the form in which a pulling server would store it.
-fn into_server_form(mut event: ServedEvent) -> ServedEvent {
-    event.prepare_for_server();
-    lower_distribution(event.fields_mut());
-    // MISP accepts updates from another server for locked events only.
-    event.fields_mut().insert("locked".into(), true.into());
-    event
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_text_of_an_event_stops_at_the_size_limit() {
-        let mut text = EventText::default();
-        text.write_all(b"{").unwrap();
-        let error = text.write_all(&vec![0; OBJECT_BYTES_MAX as usize]).unwrap_err();
-        assert_eq!((error.kind(), text.0.decompress()), (io::ErrorKind::FileTooLarge, b"{".to_vec()));
-    }
 }

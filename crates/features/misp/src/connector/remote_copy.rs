@@ -78,7 +78,7 @@ pub(super) struct EventWrapper<T> {
 impl RemoteCopy {
     /// Parses the response to `events/view`.
     pub(super) fn parse_view_response(what: &'static str, body: &[u8]) -> Result<Self> {
-        if count_array_members(body) > MEMBERS_MAX {
+        if count_containers_in_arrays(body) > MEMBERS_MAX {
             return Err(ConnectorError::Unreadable(what));
         }
         let event = serde_json::from_slice::<EventWrapper<Self>>(body).ok().map(|response| response.event);
@@ -120,7 +120,7 @@ impl RemoteCopy {
 }
 
 /// Counts the objects and arrays that are members of arrays.
-fn count_array_members(json: &[u8]) -> usize {
+fn count_containers_in_arrays(json: &[u8]) -> usize {
     let mut before = 0;
     marks(json)
         .filter(|mark| matches!((std::mem::replace(&mut before, *mark), mark), (b'[' | b',', b'[' | b'{')))
@@ -128,7 +128,7 @@ fn count_array_members(json: &[u8]) -> usize {
 }
 
 /// Drops duplicates, and elements without a UUID, which cannot be addressed.
-fn deduplicate_by_uuid(mut elements: Vec<RemoteCopy>) -> Vec<RemoteCopy> {
+fn keep_elements_with_distinct_uuids(mut elements: Vec<RemoteCopy>) -> Vec<RemoteCopy> {
     let mut seen = BTreeSet::new();
     elements.retain(|element| element.uuid.is_some_and(|uuid| seen.insert(uuid)));
     elements
@@ -259,10 +259,10 @@ impl RawRemoteElement {
         let lists = RemoteChildren {
             proposals: open_proposals.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
             tags: shared_tags.map(|tag| tag.name.0).collect(),
-            attributes: deduplicate_by_uuid(self.attributes),
-            objects: deduplicate_by_uuid(self.objects),
-            reports: deduplicate_by_uuid(self.reports),
-            references: deduplicate_by_uuid(self.references),
+            attributes: keep_elements_with_distinct_uuids(self.attributes),
+            objects: keep_elements_with_distinct_uuids(self.objects),
+            reports: keep_elements_with_distinct_uuids(self.reports),
+            references: keep_elements_with_distinct_uuids(self.references),
             notes: [self.notes, self.opinions, self.relationships].into_iter().flatten().collect(),
         };
         if lists.is_empty() { None } else { Some(Box::new(lists)) }

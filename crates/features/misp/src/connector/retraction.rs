@@ -17,21 +17,21 @@ use super::{MispConnector, Result, SyncEntry, SyncOutcome, SyncState, error_mess
 use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. A transient policy error, or the erasure of a departing hub, must not trigger them.
-pub(super) fn retractions_allowed(connector: &MispConnector) -> bool {
+pub(super) fn are_retractions_allowed(connector: &MispConnector) -> bool {
     connector.publisher.is_policy_settled()
 }
 
 /// Selects the pushed and now `hidden` events that must be retracted, with the reason for each.
-pub(super) async fn select_and_record(
+pub(super) async fn select_and_record_retractions(
     connector: &MispConnector,
     state: &mut SyncState,
     hidden: Vec<ObjectUuid>,
 ) -> Result<Vec<(ObjectUuid, Unavailability)>> {
-    if hidden.is_empty() || !retractions_allowed(connector) {
+    if hidden.is_empty() || !are_retractions_allowed(connector) {
         return Ok(Vec::new());
     }
 
-    let lookup = connector.read_as_server_account(move |reader| {
+    let lookup = connector.run_as_server_account(move |reader| {
         let mut retractions = Vec::new();
         for event in hidden {
             if let Some(unavailability) = reader.unavailability_reason(&event)? {
@@ -80,7 +80,7 @@ pub(super) async fn retract_events(
         let known = match unavailability {
             // List the elements that came from us, so that those added on the server stay.
             Unavailability::Temporarily => {
-                Some(connector.read_as_server_account(move |reader| reader.collect_known_elements(&event)).await?)
+                Some(connector.run_as_server_account(move |reader| reader.collect_known_elements(&event)).await?)
             }
 
             // Without such a list, everything goes.
@@ -117,13 +117,13 @@ async fn empty_or_delete_event(
     let was_added = previous.progress().was_added;
     if known.is_none() && was_added && server.has_event(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
-        server.check_for_refusal(server.delete_event(event).await).await?;
+        server.extract_permanent_refusal(server.delete_event(event).await).await?;
     }
     let Some(remote) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
 
     // The server's event may be an unrelated one with the same UUID, so leave it to the operator.
     if !was_added {
-        return Ok(refused_deletion_entry(
+        return Ok(build_refused_deletion_entry(
             previous.version,
             "the event must be removed, unless another source also sent it",
         ));
@@ -154,7 +154,7 @@ async fn empty_remote_event(
     // Proposals (suggested changes) contain values too. Discard those for new attributes, though MISP only hides
     // them.
     for proposal in &remote.proposals {
-        server.check_for_refusal(server.discard_proposal(*proposal).await).await?;
+        server.extract_permanent_refusal(server.discard_proposal(*proposal).await).await?;
     }
 
     // A proposal on an existing attribute repeats its value, and goes only if the attribute is deleted for good.
@@ -169,8 +169,8 @@ async fn empty_remote_event(
 
         // Send a version with the deletions, and read the event back to see what is left.
         let emptied = build_emptied_event(event, &remote, must_remove, deletion);
-        if let Some(reason) = server.check_for_refusal(server.edit_event(event, &emptied).await).await? {
-            return Ok(refused_deletion_entry(previous.version, &reason));
+        if let Some(reason) = server.extract_permanent_refusal(server.edit_event(event, &emptied).await).await? {
+            return Ok(build_refused_deletion_entry(previous.version, &reason));
         }
         let Some(updated) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
         remote = updated;
@@ -185,7 +185,7 @@ fn build_final_retraction_entry(remote: &RemoteCopy, known: Option<&KnownElement
     if is_empty(remote, may_be_ours) {
         return build_retracted_entry(previous);
     }
-    ignored_deletion_entry(previous, previous.version, remote.count_undeleted(may_be_ours))
+    build_ignored_deletion_entry(previous, previous.version, remote.count_undeleted(may_be_ours))
 }
 
 /// Builds the entry of an event that is gone from the server.
@@ -204,7 +204,7 @@ pub(super) async fn delete_attributes_with_proposals(
     let quoted = remote.all_attributes().filter(|attribute| !attribute.proposals.is_empty());
     let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(must_remove).collect();
     for attribute in &quoted {
-        server.check_for_refusal(server.hard_delete_attribute(attribute).await).await?;
+        server.extract_permanent_refusal(server.hard_delete_attribute(attribute).await).await?;
     }
     if quoted.is_empty() { Ok(None) } else { server.fetch_remote_copy(event).await }
 }
@@ -221,7 +221,7 @@ pub(super) fn is_backing_off(before: &SyncEntry) -> bool {
 }
 
 /// The entry for a deletion that the server accepted but did not apply.
-pub(super) fn ignored_deletion_entry(before: &SyncEntry, version: u64, count: usize) -> SyncEntry {
+pub(super) fn build_ignored_deletion_entry(before: &SyncEntry, version: u64, count: usize) -> SyncEntry {
     let detail = match count {
         // Only the title is left.
         0 => "delete the event on the server by hand".to_owned(),
@@ -233,6 +233,6 @@ pub(super) fn ignored_deletion_entry(before: &SyncEntry, version: u64, count: us
 }
 
 /// The entry for a retraction that the server rejected.
-pub(super) fn refused_deletion_entry(version: u64, reason: &str) -> SyncEntry {
+pub(super) fn build_refused_deletion_entry(version: u64, reason: &str) -> SyncEntry {
     SyncEntry::new(version, SyncOutcome::StillThere, format!("delete it on the server by hand: {reason}"))
 }

@@ -108,7 +108,7 @@ impl MispServerClient {
     /// One event as the server has it; `None` if it has none for this key.
     pub(super) async fn fetch_event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
         let request = self.build_request(Method::GET, &format!("events/view/{}/{VIEW}", format_remote_uuid(uuid)));
-        body_if_found("events/view", self.remote.send(request, EVENT_BYTES_MAX).await?)
+        take_body_if_found("events/view", self.remote.send(request, EVENT_BYTES_MAX).await?)
     }
 
     pub(super) async fn fetch_local_organisations(&self) -> Result<BTreeSet<ObjectUuid>> {
@@ -149,7 +149,7 @@ impl MispServerClient {
     /// Whether the server has an event for this key, published or not.
     pub(super) async fn has_event(&self, uuid: &ObjectUuid) -> Result<bool> {
         let request = self.build_request(Method::HEAD, &format!("events/view/{}", format_remote_uuid(uuid)));
-        Ok(body_if_found("events/view", self.remote.send(request, RESPONSE_BYTES_MAX).await?)?.is_some())
+        Ok(take_body_if_found("events/view", self.remote.send(request, RESPONSE_BYTES_MAX).await?)?.is_some())
     }
 
     /// Whether an event is unpublished and still has this timestamp. MISP also unpublishes an event whenever somebody edits it, but then
@@ -278,7 +278,7 @@ impl MispServerClient {
     }
 
     /// Returns the reason for a permanent rejection as `Ok(Some(_))`. Other errors (key, rate limit, proxy) are propagated.
-    pub(super) async fn check_for_refusal(&self, response: Result<()>) -> Result<Option<String>> {
+    pub(super) async fn extract_permanent_refusal(&self, response: Result<()>) -> Result<Option<String>> {
         let Err(error) = response else { return Ok(None) };
         match &error {
             ConnectorError::Refused { status: 401 | 408 | 413 | 429, .. } => Err(error),
@@ -438,7 +438,7 @@ pub(super) fn parse_index_if_modified(
 }
 
 /// The body of a response; `None` for status 404.
-pub(super) fn body_if_found(what: &'static str, response: OutboundResponse) -> Result<Option<Vec<u8>>> {
+pub(super) fn take_body_if_found(what: &'static str, response: OutboundResponse) -> Result<Option<Vec<u8>>> {
     if response.status == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(check_status(what, response)?.body)) }
 }
 

@@ -21,7 +21,7 @@ use crate::reader::{EventFingerprint, SightingReporterScope};
 const BATCH_MAX: usize = 1_000;
 
 /// The events with sightings to push.
-pub(super) fn events_with_new_sightings<'b>(
+pub(super) fn find_events_with_new_sightings<'b>(
     state: &'b SyncState,
     shown: &'b BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> impl Iterator<Item = (ObjectUuid, SyncProgress)> + 'b {
@@ -44,13 +44,13 @@ pub(super) async fn push(
     visible: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
     // An event is due if both sides have it, and its sightings have changed since the last push.
-    let due = Vec::from_iter(events_with_new_sightings(state, visible));
+    let due = Vec::from_iter(find_events_with_new_sightings(state, visible));
     let mut failures = FailureCounter::default();
 
     for (event, progress) in due {
         // Read with the server's rights. If the event has become hidden meanwhile, there is nothing to send.
         let sightings =
-            connector.read_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
+            connector.run_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
                 Some(event) => reader.load_anonymised_sightings(event.uuid()),
                 None => Ok(Vec::new()),
             });
@@ -83,7 +83,7 @@ async fn push_event_sightings(
 
         let count = missing.len();
         let response = server.push_related_data("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
-        if let Some(reason) = server.check_for_refusal(response).await? {
+        if let Some(reason) = server.extract_permanent_refusal(response).await? {
             tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
             return Ok(pushed);
         }
@@ -191,11 +191,10 @@ async fn import_sightings(
         return Ok(0);
     }
 
-    let added =
-        connector.read_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
-            Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
-            None => Ok(0),
-        });
+    let added = connector.run_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
+        Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
+        None => Ok(0),
+    });
     added.await
 }
 

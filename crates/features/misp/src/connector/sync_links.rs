@@ -9,7 +9,7 @@ use super::server::{MispServerClient, field_to_string, sanitise_remote_text};
 /// internal links. Anything stricter stays with the key's organisation.
 pub(super) async fn collect_link_warnings(server: &MispServerClient) -> Vec<String> {
     match server.fetch_sync_links().await {
-        Ok(links) => links.iter().filter_map(warning_for_link).collect(),
+        Ok(links) => links.iter().filter_map(build_internal_link_warning).collect(),
         Err(ConnectorError::Refused { .. }) => vec![
             "its links to other servers are not shown to this key: ask its administrator whether one of them is marked `internal` and \
              pushes"
@@ -19,7 +19,7 @@ pub(super) async fn collect_link_warnings(server: &MispServerClient) -> Vec<Stri
     }
 }
 
-fn warning_for_link(link: &Value) -> Option<String> {
+fn build_internal_link_warning(link: &Value) -> Option<String> {
     let link = link.get("Server").unwrap_or(link).as_object()?;
     let name = |key: &str| sanitise_remote_text(&field_to_string(link, key));
     let is_set = |key: &str| ["1", "true"].contains(&field_to_string(link, key).as_str());
@@ -41,12 +41,16 @@ mod tests {
     #[test]
     fn only_internal_push_links_are_reported() {
         let link = |push: Value, internal: Value| json!({ "Server": { "name": "branch", "url": "https://b.example", "push": push, "internal": internal } });
-        assert!(warning_for_link(&link(json!(true), json!(true))).unwrap().contains("`branch` (https://b.example)"));
-        assert!(warning_for_link(&link(json!("1"), json!(1))).is_some());
+        assert!(
+            build_internal_link_warning(&link(json!(true), json!(true)))
+                .unwrap()
+                .contains("`branch` (https://b.example)")
+        );
+        assert!(build_internal_link_warning(&link(json!("1"), json!(1))).is_some());
         assert!(
             [(json!(true), json!(false)), (json!(false), json!(true)), (json!(0), json!(1))]
                 .into_iter()
-                .all(|(push, internal)| warning_for_link(&link(push, internal)).is_none())
+                .all(|(push, internal)| build_internal_link_warning(&link(push, internal)).is_none())
         );
     }
 }

@@ -297,7 +297,7 @@ impl SyncState {
     }
 
     /// Events with one of these outcomes, those with the fewest failures first.
-    pub(super) fn entries_with_outcome(&self, outcomes: &[SyncOutcome]) -> Vec<(ObjectUuid, SyncEntry)> {
+    pub(super) fn list_entries_with_outcome(&self, outcomes: &[SyncOutcome]) -> Vec<(ObjectUuid, SyncEntry)> {
         let found = self.entries().filter(|(_, entry)| outcomes.contains(&entry.outcome));
         let mut found: Vec<_> = found.map(|(event, entry)| (*event, entry.clone())).collect();
         found.sort_by_key(|(_, entry)| entry.failures);
@@ -307,7 +307,7 @@ impl SyncState {
     /// The new outcomes since the last call.
     pub(super) fn take_changed(&mut self) -> Vec<EventOutcome> {
         let changed = std::mem::take(&mut self.changed);
-        changed.iter().filter_map(|event| Some(event_outcome(event, self.get(event)?))).collect()
+        changed.iter().filter_map(|event| Some(build_event_outcome(event, self.get(event)?))).collect()
     }
 
     pub(super) fn count_outcomes(&self) -> BTreeMap<String, usize> {
@@ -316,9 +316,9 @@ impl SyncState {
         counts
     }
 
-    pub(super) fn events_needing_attention(&self) -> Vec<EventOutcome> {
+    pub(super) fn list_events_needing_attention(&self) -> Vec<EventOutcome> {
         let entries = self.entries().filter(|(_, entry)| entry.outcome.needs_attention());
-        entries.map(|(event, entry)| event_outcome(event, entry)).collect()
+        entries.map(|(event, entry)| build_event_outcome(event, entry)).collect()
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &SyncEntry)> {
@@ -358,7 +358,7 @@ fn shard_name(shard: usize) -> String {
     format!("/{shard:02x}")
 }
 
-fn event_outcome(event: &ObjectUuid, entry: &SyncEntry) -> EventOutcome {
+fn build_event_outcome(event: &ObjectUuid, entry: &SyncEntry) -> EventOutcome {
     let outcome = entry.outcome.name().to_owned();
     EventOutcome { uuid: event.hyphenated(), outcome, detail: entry.detail.clone() }
 }
@@ -416,7 +416,7 @@ mod tests {
 
         let again = open(&storage, "national");
         assert_eq!(
-            (again.cursor(), again.entries_with_outcome(&[SyncOutcome::Waiting])),
+            (again.cursor(), again.list_entries_with_outcome(&[SyncOutcome::Waiting])),
             (state.cursor(), vec![(two, entry(SyncOutcome::Waiting, ""))])
         );
         assert_eq!(again.get(&one).unwrap().detail.len(), DETAIL_BYTES_MAX);
@@ -448,6 +448,6 @@ mod tests {
         let waiting = entry(SyncOutcome::Waiting, "");
         let failed = waiting.clone().into_failed(SyncOutcome::Waiting, "no answer".to_owned());
         state.record_outcomes(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
-        assert_eq!(state.entries_with_outcome(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
+        assert_eq!(state.list_entries_with_outcome(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
     }
 }

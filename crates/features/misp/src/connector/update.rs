@@ -32,7 +32,7 @@ pub(super) struct UpdateSummary {
 }
 
 /// Adds retractions to an outgoing event. Only `known` elements are retracted; elements added on the server are kept.
-pub(super) fn add_retractions(
+pub(super) fn reconcile_with_remote_copy(
     event: &mut Fields,
     remote: &RemoteCopy,
     known: &KnownElements,
@@ -113,7 +113,7 @@ impl UpdateBuilder<'_> {
     /// Adds retractions to an element and its children; returns whether the server's copy differs.
     fn reconcile_element(&mut self, element: &mut Fields, remote: &RemoteCopy, inherited: EffectiveLabels) -> bool {
         let labels = inherited.with_element_tags(tag_names(element));
-        let mut differs = drop_removed_and_weaker_tags(element, remote, labels, self.known);
+        let mut differs = append_obsolete_tag_deletions(element, remote, labels, self.known);
 
         // Notes can only be deleted by hand. Listing them here gets them reported as still there.
         let notes = remote.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
@@ -328,19 +328,21 @@ fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
     element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter_map(|tag| tag.get("name")?.as_str())
 }
 
-/// Removes tags that the author has removed, and labels that are weaker than the element's current ones: a reader who saw both could choose
-/// the weaker.
-fn drop_removed_and_weaker_tags(
+/// Appends deletions for tags that the author has removed, and for labels that are weaker than the element's
+/// current ones: a reader who saw both could choose the weaker. Returns whether there were any.
+fn append_obsolete_tag_deletions(
     element: &mut Fields,
     remote: &RemoteCopy,
     strictness: EffectiveLabels,
     known: &KnownElements,
 ) -> bool {
-    let was_pushed = |tag: &str| remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
-    let is_current = |tag: &str| tag_names(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
-    let must_remove = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
-    let deletions: Vec<Value> =
-        remote.tags.iter().filter(must_remove).map(|tag| json!({ "name": tag, "deleted": true })).collect();
+    let deletions: Vec<Value> = remote
+        .tags
+        .iter()
+        .filter(|tag| strictness.is_stricter_than(tag) || was_tag_pushed(remote, tag, known))
+        .filter(|tag| !has_tag(element, tag))
+        .map(|tag| json!({ "name": tag, "deleted": true }))
+        .collect();
     if deletions.is_empty() {
         return false;
     }
@@ -350,6 +352,16 @@ fn drop_removed_and_weaker_tags(
         other => *other = deletions.into(),
     }
     true
+}
+
+/// Whether any version at this hub had `tag` on the element of which `remote` is the server's copy.
+fn was_tag_pushed(remote: &RemoteCopy, tag: &str, known: &KnownElements) -> bool {
+    remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())))
+}
+
+/// Whether an element has a tag. MISP compares names without regard to case.
+fn has_tag(element: &Fields, tag: &str) -> bool {
+    tag_names(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase())
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -412,7 +424,7 @@ mod tests {
         let Value::Object(mut event) = ours else { panic!() };
         let known =
             KnownElements { elements: known.iter().map(|number| uuid(*number)).collect(), ..KnownElements::default() };
-        let update = add_retractions(&mut event, &remote, &known, DeletionMode::Emptied);
+        let update = reconcile_with_remote_copy(&mut event, &remote, &known, DeletionMode::Emptied);
         (event.into(), update)
     }
 

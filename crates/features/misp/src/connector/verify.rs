@@ -22,7 +22,7 @@ impl MissingOnServer {
     pub(super) fn from_comparison(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
         let mut missing = Self::default();
         if remote.saved < pushed.saved {
-            missing.count_missing_element(pushed);
+            missing.record_missing_element(pushed);
         }
         missing.record_missing_content(pushed, remote, true);
         missing
@@ -73,7 +73,7 @@ impl MissingOnServer {
                 Some(stored) if stored.saved >= element.saved => {
                     self.record_missing_content(element, stored, list == "Attribute")
                 }
-                _ => self.count_missing_element(element),
+                _ => self.record_missing_element(element),
             }
         }
     }
@@ -83,12 +83,12 @@ impl MissingOnServer {
         let stored: HashSet<_> = remote.iter().map(|element| element.uuid).collect();
         for element in pushed {
             if !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid) {
-                self.count_missing_element(element);
+                self.record_missing_element(element);
             }
         }
     }
 
-    fn count_missing_element(&mut self, element: &RemoteCopy) {
+    fn record_missing_element(&mut self, element: &RemoteCopy) {
         self.elements += 1;
         self.first_element = self.first_element.or(element.uuid);
     }

@@ -17,7 +17,7 @@ const AUTHORS_MAX: usize = 16;
 impl Contributions {
     /// The authors after a change by `editor`, who is one of them if `saw_all`. Earlier authors stay unless the change adds restricted
     /// content that they have not seen.
-    pub(crate) fn authors_after_edit(
+    pub(crate) fn compute_authors_after_edit(
         &self,
         earlier: &[AccountId],
         (editor, saw_all): (AccountId, bool),
@@ -25,20 +25,25 @@ impl Contributions {
         after: &[u8],
     ) -> Vec<AccountId> {
         let mut authors: Vec<AccountId> = earlier.iter().copied().filter(|author| *author != editor).collect();
-        if !authors.is_empty() {
-            let hasher = RandomState::new();
-            let before = self.hash_restricted_units(&before.document(), &hasher);
-            let after = self.hash_restricted_units(after, &hasher);
-            match (before, after) {
-                (Some(before), Some(after)) if after.is_subset(&before) => {}
-                _ => authors.clear(),
-            }
+        if !authors.is_empty() && self.may_add_restricted_content(before, after) {
+            authors.clear();
         }
 
         if saw_all {
             authors.push(editor);
         }
         authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
+    }
+
+    /// Whether an edit adds restricted content, or one of its two documents cannot be parsed.
+    fn may_add_restricted_content(&self, before: &PackedEvent, after: &[u8]) -> bool {
+        let hasher = RandomState::new();
+        let before = self.hash_restricted_units(&before.document(), &hasher);
+        let after = self.hash_restricted_units(after, &hasher);
+        match (before, after) {
+            (Some(before), Some(after)) => !after.is_subset(&before),
+            _ => true,
+        }
     }
 
     /// Hashes of the event's parts that are TLP:RED or marked differently from the event.

@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use super::contribution::DraftLayout;
 use super::head::{DraftElement, DraftHead, NewChunk};
 use super::queue::NewDocument;
-use super::terms::{DraftTerms, NO_POSITION, selects_elements};
+use super::terms::{DraftTerms, NO_POSITION, can_match_only_elements};
 use super::{Contribution, ContributionEntry, Contributions, Result};
 
 /// An event's own fields and some of its elements, marked as in the whole draft.
@@ -126,7 +126,7 @@ impl Contributions {
     ) -> Result<Option<DraftPart>, StoreError> {
         // The draft must be stored in pieces (have a layout), and no term may match the event as a whole.
         let Contribution { event, layout: Some(layout), .. } = &entry.contribution else { return Ok(None) };
-        if !terms.iter().all(|term| selects_elements(term, event)) {
+        if !terms.iter().all(|term| can_match_only_elements(term, event)) {
             return Ok(None);
         }
 
@@ -135,7 +135,18 @@ impl Contributions {
         let Some(positions) = self.find_positions(entry, terms)? else { return Ok(None) };
         let Some(mut head) = self.queue.load_decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
         let Some(elements) = self.load_elements(layout, take(&mut head.recent), &positions)? else { return Ok(None) };
+        self.assemble_part(entry, layout, &head, &elements, terms)
+    }
 
+    /// Builds a part from a draft's own `elements`, and those of its base that have any of the `terms`.
+    fn assemble_part(
+        &self,
+        entry: &ContributionEntry,
+        layout: &DraftLayout,
+        head: &DraftHead,
+        elements: &[DraftElement],
+        terms: &[SearchTerm],
+    ) -> Result<Option<DraftPart>, StoreError> {
         // A draft may be stored as additions to a published version (its base), whose matching elements we need
         // too.
         let base = match self.find_base_version(entry, layout)? {
@@ -149,8 +160,8 @@ impl Contributions {
         }
 
         // Join the pieces into a small event, and derive its sharing restrictions.
-        Ok(assemble_document(&head, base, &elements, &[])
-            .and_then(|document| self.compute_part_markings(&head, &document)))
+        Ok(assemble_document(head, base, elements, &[])
+            .and_then(|document| self.compute_part_markings(head, &document)))
     }
 
     /// Loads a draft's elements at `positions`. Returns `None` if a chunk is unreadable.

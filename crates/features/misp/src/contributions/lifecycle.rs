@@ -49,14 +49,8 @@ impl Contributions {
 
     /// Updates an entry whose delayed publish has since been sent or cancelled. Returns `None` if the entry no longer exists.
     pub fn refresh_hold_status(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
-        let Contribution { event, version, published, ref state, .. } = entry.contribution;
-        let awaited = match state {
-            ContributionStatus::Published => None,
-            ContributionStatus::OnHold => Some(version),
-            // The hub may have stopped after publishing this draft but before recording that, so look for the version it claimed.
-            _ => published.filter(|published| *published >= version),
-        };
-        let Some(awaited) = awaited else { return Ok(Some(entry)) };
+        let Contribution { event, version, ref state, .. } = entry.contribution;
+        let Some(awaited) = find_awaited_version(&entry.contribution) else { return Ok(Some(entry)) };
 
         let versions = self.publisher.known_versions(&event)?;
         if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
@@ -73,8 +67,8 @@ impl Contributions {
         Ok(Some(entry))
     }
 
-    /// Like `refresh`, but also handles a document lost in a restore (document keys are not backed up). The entry falls back to the
-    /// published version, or is removed if there is none.
+    /// Like [`Self::refresh_hold_status`], but also handles a document lost in a restore (document keys are not
+    /// backed up). The entry falls back to the published version, or is removed if there is none.
     pub(crate) fn reconcile_hold_and_lost_document(
         &self,
         entry: ContributionEntry,
@@ -83,7 +77,7 @@ impl Contributions {
         if entry.contribution.state == ContributionStatus::Published || self.queue.load_document(&entry)?.is_some() {
             return Ok(Some(entry));
         }
-        match self.published_version(&entry)? {
+        match self.find_published_version(&entry)? {
             Some(version) => {
                 let closed = Contribution { version, ..entry.contribution.clone() };
                 self.queue.mark_published_if_unchanged(&entry, closed)
@@ -131,7 +125,10 @@ impl Contributions {
     }
 
     /// The live version of an event, if the entry's own organisation published the event.
-    pub(crate) fn published_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>, StoreError> {
+    pub(crate) fn find_published_version(
+        &self,
+        entry: &ContributionEntry,
+    ) -> Result<Option<ObjectVersion>, StoreError> {
         if entry.contribution.published.is_none() {
             return Ok(None);
         }
@@ -139,10 +136,10 @@ impl Contributions {
     }
 
     /// The newest version that others may have: the published one, or the tombstone (empty version) of its withdrawal.
-    pub(crate) fn last_released_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
-        match self.published_version(entry)? {
+    pub(crate) fn find_last_released_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
+        match self.find_published_version(entry)? {
             Some(version) => Ok(Some(version)),
-            None => Ok(self.withdrawn_version(entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)))),
+            None => Ok(self.find_withdrawn_version(entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)))),
         }
     }
 
@@ -179,5 +176,15 @@ impl Contributions {
 
     fn list_holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
         self.publisher.list_held().map_err(|error| ContributionError::Hold(error.to_string()))
+    }
+}
+
+/// Finds the version that may have been published since a contribution was last recorded.
+fn find_awaited_version(contribution: &Contribution) -> Option<ObjectVersion> {
+    match contribution.state {
+        ContributionStatus::Published => None,
+        ContributionStatus::OnHold => Some(contribution.version),
+        // The hub may have stopped after publishing this draft but before recording that, so use the version it claimed.
+        _ => contribution.published.filter(|published| *published >= contribution.version),
     }
 }

@@ -21,6 +21,7 @@ impl DraftLookup {
 impl GatewayDrafts for DraftLookup {
     fn may_have_draft(&self, object: &ObjectUuid) -> bool {
         let contributions = self.0.get().and_then(Weak::upgrade);
-        !contributions.is_some_and(|all| all.queue.entries_for_event(object).is_ok_and(|entries| entries.is_empty()))
+        !contributions
+            .is_some_and(|all| all.queue.list_entries_for_event(object).is_ok_and(|entries| entries.is_empty()))
     }
 }

@@ -26,5 +26,6 @@ pub use lifecycle::{Contributions, PublishedDocument};
 pub(crate) use lock::EventLock;
 pub use lookup::DraftLookup;
 pub(crate) use owners::ownership_claim;
+pub(crate) use patch::DraftPatch;
 pub use queue::ContributionQueue;
 pub use review::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};

@@ -97,7 +97,7 @@ impl Contributions {
             return Ok(None);
         }
 
-        let layout = DraftLayout { base: self.published_version(entry)?, ..DraftLayout::default() };
+        let layout = DraftLayout { base: self.find_published_version(entry)?, ..DraftLayout::default() };
         let Some(base) = self.find_base_version(entry, &layout)? else { return Ok(None) };
         // A reference may already name a new element as the target of an attack.
         if base.may_contain_any(&[SearchTerm::Type(ElementKind::Reference.key().to_owned())])? {

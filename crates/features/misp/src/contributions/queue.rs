@@ -70,13 +70,13 @@ impl ContributionQueue {
     }
 
     /// The entries of all organisations for an event.
-    pub fn entries_for_event(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
+    pub fn list_entries_for_event(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
         let all = (*event, ObjectUuid([0; 16]))..=(*event, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
     /// The entries that may be annotation events for `event`. Can include false positives.
-    pub(crate) fn annotation_entries_for_event(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
+    pub(crate) fn list_candidate_annotation_entries(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
         let (first, last) = annotation_events(Some(event)).into_inner();
         let all = (first, ObjectUuid([0; 16]))..=(last, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
@@ -113,7 +113,7 @@ impl ContributionQueue {
 
     /// Saves a document in place of the previous one.
     pub(super) fn save(&self, contribution: Contribution, document: NewDocument) -> Result<ContributionEntry> {
-        let contribution = with_short_title(contribution);
+        let contribution = truncate_title(contribution);
         self.with_index(|index| {
             check_quota(index, &contribution)?;
             let entry = self.write_parts_and_entry(contribution, document)?;
@@ -167,7 +167,7 @@ impl ContributionQueue {
         copy: &ContributionEntry,
         closed: Contribution,
     ) -> Result<Option<ContributionEntry>> {
-        self.update_if_unchanged(copy, |index| self.mark_published_in_index(index, closed).map(Some))
+        self.update_if_unchanged(copy, |index| self.store_published_and_destroy_draft(index, closed).map(Some))
     }
 
     /// Destroys an entry with its document.
@@ -181,7 +181,7 @@ impl ContributionQueue {
 
     /// Records that an event is published, and destroys its document.
     pub(crate) fn mark_published_and_destroy_document(&self, contribution: Contribution) -> Result<ContributionEntry> {
-        self.with_index(|index| self.mark_published_in_index(index, contribution))
+        self.with_index(|index| self.store_published_and_destroy_draft(index, contribution))
     }
 
     /// Records the owner before an event is published, in case of a crash. Returns the previous entry, for [`Self::revert_claim`].
@@ -193,7 +193,7 @@ impl ContributionQueue {
                     let contribution = Contribution { published: Some(new.version), ..contribution.clone() };
                     self.update(index, ContributionEntry { number: *number, contribution })?
                 }
-                None => self.mark_published_in_index(index, new.clone())?,
+                None => self.store_published_and_destroy_draft(index, new.clone())?,
             };
             Ok(before)
         })
@@ -277,7 +277,7 @@ impl ContributionQueue {
     /// Records that a contribution, an event that an account saved at this hub, is now published. Its draft content
     /// is no longer needed and is destroyed; only a small record of its organisation and authors remains. Updates
     /// both the store and the in-memory `index`, and returns the new entry.
-    fn mark_published_in_index(
+    fn store_published_and_destroy_draft(
         &self,
         index: &mut ContributionIndex,
         contribution: Contribution,
@@ -289,7 +289,7 @@ impl ContributionQueue {
             state: ContributionStatus::Published,
             published: Some(contribution.version),
             published_authors: contribution.authors.clone(),
-            ..with_short_title(contribution)
+            ..truncate_title(contribution)
         };
 
         // If there is an earlier record, overwrite it, and drop its document, cached search terms and separately
@@ -315,7 +315,7 @@ impl ContributionQueue {
     /// Evicts the oldest published entries once there are too many.
     fn evict_oldest(&self, index: &mut ContributionIndex) -> Result<()> {
         while index.len() > ENTRIES_MAX {
-            let Some(oldest) = oldest_published_entry(index).cloned() else { break };
+            let Some(oldest) = find_oldest_published_entry(index).cloned() else { break };
             self.stored.remove(&[oldest.number])?;
             index.remove(&index_key(&oldest.contribution));
         }
@@ -339,25 +339,25 @@ fn check_quota(index: &ContributionIndex, new: &Contribution) -> Result<()> {
         return Err(ContributionError::Full("this account has 1000 drafts and contributions"));
     }
 
-    let bytes_of = |is_counted: &dyn Fn(&Contribution) -> bool| {
-        open.iter().filter(|other| is_counted(other)).map(|other| other.bytes).fold(new.bytes, u64::saturating_add)
-    };
-    if bytes_of(&|other| other.organisation == new.organisation) > OPEN_BYTES_PER_ORGANISATION_MAX {
+    let own_sizes = open.iter().filter(|other| other.organisation == new.organisation).map(|other| other.bytes);
+    if own_sizes.fold(new.bytes, u64::saturating_add) > OPEN_BYTES_PER_ORGANISATION_MAX {
         return Err(ContributionError::Full("this organisation has 128 MiB of drafts and contributions"));
     }
-    if open.len() >= OPEN_MAX || bytes_of(&|_| true) > OPEN_BYTES_MAX {
+
+    let total_bytes = open.iter().map(|other| other.bytes).fold(new.bytes, u64::saturating_add);
+    if open.len() >= OPEN_MAX || total_bytes > OPEN_BYTES_MAX {
         return Err(ContributionError::Full("this hub has no room for more drafts and contributions"));
     }
     Ok(())
 }
 
 /// The oldest published entry. Compares times, because an entry may keep its number when it changes.
-fn oldest_published_entry(index: &ContributionIndex) -> Option<&ContributionEntry> {
+fn find_oldest_published_entry(index: &ContributionIndex) -> Option<&ContributionEntry> {
     let published = index.values().filter(|entry| entry.contribution.state == ContributionStatus::Published);
     published.min_by_key(|entry| (entry.contribution.since, entry.number))
 }
 
-fn with_short_title(contribution: Contribution) -> Contribution {
+fn truncate_title(contribution: Contribution) -> Contribution {
     let title = contribution.title.chars().take(TITLE_CHARS_MAX).collect();
     Contribution { title, ..contribution }
 }
@@ -405,7 +405,7 @@ mod tests {
                 Contribution { since: UnixSeconds(since), state, ..draft(number as usize, "0000000000000001", 0) },
             )
         }));
-        assert_eq!(oldest_published_entry(&index).unwrap().number, QueueNumber(2));
+        assert_eq!(find_oldest_published_entry(&index).unwrap().number, QueueNumber(2));
     }
 
     #[test]

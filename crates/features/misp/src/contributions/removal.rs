@@ -14,7 +14,7 @@ impl Contributions {
     }
 
     /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
-    pub(crate) fn withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
+    pub(crate) fn find_withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
         let Contribution { event, organisation, published, .. } = &entry.contribution;
         let Some(newest) = self.publisher.known_versions(event)?.pop() else { return Ok(None) };
         if newest.is_live_local() || published.is_none() || self.is_owned_by_others(event, organisation)? {
@@ -57,7 +57,8 @@ impl Contributions {
         let event = entry.contribution.event;
         let busy = || ServiceError::retryable_error("somebody is changing this event");
         let _lock = self.try_lock(event).ok_or_else(busy)?;
-        let current = self.queue.entries_for_event(&event)?.into_iter().find(|current| current.number == entry.number);
+        let current =
+            self.queue.list_entries_for_event(&event)?.into_iter().find(|current| current.number == entry.number);
         let marked = self.publisher.parse_single_object(&document).ok();
         self.save(current.ok_or_else(busy)?.contribution, document, marked)?;
         Ok(())
@@ -68,12 +69,12 @@ impl Contributions {
         event: &ObjectUuid,
         is_chosen: impl Fn(&ContributionEntry) -> bool,
     ) -> Result<Vec<ContributionEntry>, ServiceError> {
-        if !self.queue.entries_for_event(event)?.iter().any(&is_chosen) {
+        if !self.queue.list_entries_for_event(event)?.iter().any(&is_chosen) {
             return Ok(Vec::new());
         }
         let _lock =
             self.try_lock(*event).ok_or_else(|| ServiceError::retryable_error("somebody is changing this event"))?;
-        let mut entries = self.queue.entries_for_event(event)?;
+        let mut entries = self.queue.list_entries_for_event(event)?;
         entries.retain(is_chosen);
         entries.iter().try_for_each(|entry| self.discard_draft_and_hold(entry))?;
         Ok(entries)

@@ -58,7 +58,7 @@ impl DraftTerms {
     pub(super) fn find_positions(&self, terms: &[SearchTerm]) -> BTreeSet<u32> {
         let mut positions = BTreeSet::new();
         for term in terms {
-            let Some(ranges) = hash_ranges(term) else {
+            let Some(ranges) = compute_hash_ranges(term) else {
                 positions.insert(NO_POSITION);
                 continue;
             };
@@ -79,6 +79,26 @@ impl DraftTerms {
 impl DraftTermCollector {
     /// Adds a unit of the element at `position`.
     pub(super) fn add(&mut self, unit: &Unit, position: u32) {
+        self.add_words(unit);
+
+        if unit.kind == UnitKind::Tag {
+            let tags = texts(&MispSchema, unit, FieldRoles::LABEL);
+            self.postings.extend(tags.map(|tag| (hash_name("tag", &tag), NO_POSITION)));
+            return;
+        }
+
+        self.types.insert(unit.type_name.clone());
+        self.postings.extend(unit.uuid.map(|uuid| (hash_element(&uuid), position)));
+
+        // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
+        let folded = values_in(&MispSchema, unit).filter(|value| !value.is_ascii());
+        let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
+        let values = of_unit_in(&MispSchema, unit).into_iter().chain(folded);
+        self.postings.extend(values.map(|value| (hash_value(&value), position)));
+    }
+
+    /// Adds the words of a unit's texts.
+    fn add_words(&mut self, unit: &Unit) {
         for passage in passages(&MispSchema, unit) {
             each_word(&passage.text, |word, _| {
                 if !self.words.contains(word) {
@@ -86,26 +106,11 @@ impl DraftTermCollector {
                 }
             });
         }
-
-        if unit.kind == UnitKind::Tag {
-            let tags = texts(&MispSchema, unit, FieldRoles::LABEL);
-            self.postings.extend(tags.map(|tag| (name_hash("tag", &tag), NO_POSITION)));
-            return;
-        }
-
-        self.types.insert(unit.type_name.clone());
-        self.postings.extend(unit.uuid.map(|uuid| (element_hash(&uuid), position)));
-
-        // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
-        let folded = values_in(&MispSchema, unit).filter(|value| !value.is_ascii());
-        let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
-        let values = of_unit_in(&MispSchema, unit).into_iter().chain(folded);
-        self.postings.extend(values.map(|value| (value_hash(&value), position)));
     }
 
     pub(super) fn finish(mut self) -> DraftTerms {
-        self.postings.extend(self.words.iter().map(|word| (word_hash(word), NO_POSITION)));
-        self.postings.extend(self.types.iter().map(|name| (name_hash("type", name), NO_POSITION)));
+        self.postings.extend(self.words.iter().map(|word| (hash_word(word), NO_POSITION)));
+        self.postings.extend(self.types.iter().map(|name| (hash_name("type", name), NO_POSITION)));
         self.postings.sort_unstable();
         self.postings.dedup();
 
@@ -119,7 +124,7 @@ impl DraftTermCollector {
 }
 
 /// Whether only single elements of `event` can match a term, and not the event as a whole.
-pub(super) fn selects_elements(term: &SearchTerm, event: &ObjectUuid) -> bool {
+pub(super) fn can_match_only_elements(term: &SearchTerm, event: &ObjectUuid) -> bool {
     match term {
         SearchTerm::Exact(_) => true,
         SearchTerm::Element(uuid) => uuid != event,
@@ -129,23 +134,23 @@ pub(super) fn selects_elements(term: &SearchTerm, event: &ObjectUuid) -> bool {
 }
 
 /// A draft that has the term has a hash in one of these ranges. `None` if the term is not indexed.
-fn hash_ranges(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
+fn compute_hash_ranges(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
     let exactly = |hash: u64| hash..=hash;
     let with_prefix = |hash: u64| combine_hashes(hash, 0)..=combine_hashes(hash, u64::MAX);
 
     Some(match term {
-        SearchTerm::Exact(text) => readings(text).map(|value| exactly(value_hash(&value))).collect(),
-        SearchTerm::Tag(name) => vec![exactly(name_hash("tag", name))],
-        SearchTerm::Type(name) => vec![exactly(name_hash("type", name))],
-        SearchTerm::Element(uuid) => vec![exactly(element_hash(uuid))],
+        SearchTerm::Exact(text) => readings(text).map(|value| exactly(hash_value(&value))).collect(),
+        SearchTerm::Tag(name) => vec![exactly(hash_name("tag", name))],
+        SearchTerm::Type(name) => vec![exactly(hash_name("type", name))],
+        SearchTerm::Element(uuid) => vec![exactly(hash_element(uuid))],
         SearchTerm::ElementPrefix(prefix) => vec![with_prefix(hash("element", prefix))],
         SearchTerm::Words(phrase) => {
             let mut words = phrase.words();
             let prefix = if phrase.is_prefix() { words.next_back() } else { None };
             let prefix = prefix.filter(|prefix| prefix.chars().count() >= WORD_PREFIX_CHARS);
             match words.max_by_key(|word| word.len()) {
-                Some(word) => vec![exactly(word_hash(word))],
-                None => vec![with_prefix(word_hash(prefix?))],
+                Some(word) => vec![exactly(hash_word(word))],
+                None => vec![with_prefix(hash_word(prefix?))],
             }
         }
         _ => return None,
@@ -157,21 +162,21 @@ fn decode_posting(posting: &[u8; POSTING_BYTES]) -> (u64, u32) {
     (u64::from_be_bytes(hash), u32::from_be_bytes([a, b, c, d]))
 }
 
-fn value_hash(value: &Observable) -> u64 {
+fn hash_value(value: &Observable) -> u64 {
     hash("value", &value.index_key().levels.pop().unwrap_or_default().0)
 }
 
-fn name_hash(kind: &str, name: &str) -> u64 {
+fn hash_name(kind: &str, name: &str) -> u64 {
     hash(kind, name.trim().to_lowercase().as_bytes())
 }
 
-fn element_hash(uuid: &ObjectUuid) -> u64 {
+fn hash_element(uuid: &ObjectUuid) -> u64 {
     // A legacy numeric id names the first six bytes.
     let [a, b, c, d, e, f, ..] = uuid.0;
     combine_hashes(hash("element", &[a, b, c, d, e, f]), hash("element", &uuid.0))
 }
 
-fn word_hash(word: &str) -> u64 {
+fn hash_word(word: &str) -> u64 {
     combine_hashes(hash("word", beginning(word, WORD_PREFIX_CHARS).as_bytes()), hash("word", word.as_bytes()))
 }
 

@@ -84,7 +84,11 @@ impl Hub {
     }
 
     fn entry(&self) -> ContributionEntry {
-        self.contributions.queue.entries_for_event(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().remove(0)
+        self.contributions
+            .queue
+            .list_entries_for_event(&ObjectUuid::parse_hyphenated(EVENT).unwrap())
+            .unwrap()
+            .remove(0)
     }
 
     fn layout(&self) -> DraftLayout {
@@ -192,7 +196,7 @@ async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it()
     let entry = hub.entry();
     let stored = hub.hub.context.storage.contribution_queue();
     stored.remove(&[entry.number]).unwrap();
-    assert!(ContributionQueue::new(stored).entries_for_event(&entry.contribution.event).unwrap().is_empty());
+    assert!(ContributionQueue::new(stored).list_entries_for_event(&entry.contribution.event).unwrap().is_empty());
     assert_eq!(hub.rows(), 0);
 }
 

@@ -72,7 +72,7 @@ impl EventReader<'_> {
         // An annotation is stored in its event or in a separate annotation event, and each kind needs its own scan.
         for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
             self.for_kind_of_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
-                if let Some(line) = listed.index_entry()?.filter(|line| line.has_element(is_wanted)) {
+                if let Some(line) = listed.load_index_entry()?.filter(|line| line.has_element(is_wanted)) {
                     events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
                 }
                 Ok(ControlFlow::Continue(()))
@@ -123,7 +123,7 @@ impl EventReader<'_> {
         let query = Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() };
         let mut candidates = Vec::new();
         self.for_kind_of_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
-            let annotated_event = listed.index_entry()?.and_then(|line| line.annotated_event());
+            let annotated_event = listed.load_index_entry()?.and_then(|line| line.annotated_event());
             if annotated_event == Some(*event.uuid())
                 && let Some(holder) = listed.open()?
             {

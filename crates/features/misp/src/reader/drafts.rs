@@ -38,7 +38,7 @@ pub(crate) struct VisibleDrafts {
 
 impl EventReader<'_> {
     /// The contribution of the account's organisation to an event, visible or not.
-    pub(crate) fn find_own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>> {
+    pub(crate) fn find_and_reconcile_own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>> {
         let contributions = self.contributions();
         let name = self.events.ids.resolve(name)?;
         let entry = match name {
@@ -55,10 +55,10 @@ impl EventReader<'_> {
     /// All drafts of the account's organisation.
     pub(crate) fn list_drafts(&self) -> Result<VisibleDrafts> {
         let mut drafts = VisibleDrafts::default();
-        for entry in self.list_unpublished_contributions(&ALL_OBJECTS)? {
-            let Some(line) = self.draft_index_entry(&entry)? else { continue };
+        for entry in self.refresh_and_list_own_drafts(&ALL_OBJECTS)? {
+            let Some(line) = self.load_draft_index_entry(&entry)? else { continue };
             if self.is_draft_displaced(&entry)? {
-                drafts.overtaken.insert(entry.contribution.event, overtaken_status(&entry));
+                drafts.overtaken.insert(entry.contribution.event, build_overtaken_status(&entry));
             } else {
                 drafts.lines.insert(entry.contribution.event, line);
             }
@@ -67,18 +67,14 @@ impl EventReader<'_> {
     }
 
     /// The source server's version of each of `events` that the account's organisation owns.
-    pub(crate) fn source_versions_of_own_events(
-        &self,
-        events: &BTreeSet<ObjectUuid>,
-    ) -> Result<HashMap<ObjectUuid, u64>> {
+    pub(crate) fn load_own_source_versions(&self, events: &BTreeSet<ObjectUuid>) -> Result<HashMap<ObjectUuid, u64>> {
         let drafts = self.list_drafts()?.lines;
         let mut own = HashMap::new();
         for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
             let Contribution { event, version, source_version, .. } = entry.contribution;
             // The version of a colleague's hidden event is hidden, too.
-            if (drafts.contains_key(&event) || self.is_editing_author(&entry) || self.can_see(&event)?)
-                && !self.is_draft_displaced(&entry)?
-            {
+            let is_visible = drafts.contains_key(&event) || self.is_editing_author(&entry) || self.can_see(&event)?;
+            if is_visible && !self.is_draft_displaced(&entry)? {
                 own.insert(event, source_version.unwrap_or(version).0);
             }
         }
@@ -147,7 +143,7 @@ impl EventReader<'_> {
             }
             None => None,
         };
-        Ok(self.attach_draft_status(entry, authorised.and_then(|authorised| self.render(authorised))))
+        Ok(self.attach_status_or_use_placeholder(entry, authorised.and_then(|authorised| self.render(authorised))))
     }
 
     /// Like [`Self::open_draft`], for only some of its elements.
@@ -161,14 +157,18 @@ impl EventReader<'_> {
             self.with_author_access_to_draft(entry).objects.open_draft_part(&handle, &part.profile, part.view)?;
         let event = authorised.and_then(|authorised| {
             self.events.ids.register_part(authorised.view());
-            self.render_unregistered(authorised)
+            self.render_authorised_view(authorised)
         });
-        Ok(self.attach_draft_status(entry, event))
+        Ok(self.attach_status_or_use_placeholder(entry, event))
     }
 
-    fn attach_draft_status(&self, entry: &ContributionEntry, event: Option<EventView>) -> Option<EventView> {
+    fn attach_status_or_use_placeholder(
+        &self,
+        entry: &ContributionEntry,
+        event: Option<EventView>,
+    ) -> Option<EventView> {
         let event = event.map(|event| event.into_draft(entry.contribution.status_json()));
-        event.or_else(|| self.hidden_draft_placeholder(entry).map(EventView::from))
+        event.or_else(|| self.build_hidden_draft_placeholder(entry).map(EventView::from))
     }
 
     /// Whether a draft can affect a search: it may have a term from each group, or it hides a published version that may.
@@ -190,7 +190,7 @@ impl EventReader<'_> {
 
     /// An event as the account works with it: its organisation's draft if there is one, else the published version.
     pub(crate) fn open_draft_or_published(&self, name: EventName) -> Result<Option<EventView>> {
-        let entry = match self.find_own_contribution(name)? {
+        let entry = match self.find_and_reconcile_own_contribution(name)? {
             Some(entry) if entry.contribution.state == ContributionStatus::Published => {
                 return Ok(self.open_own_published(&entry)?);
             }
@@ -204,7 +204,7 @@ impl EventReader<'_> {
         }
         // A hidden draft does not hide the published version.
         Ok(match (self.open_published(EventName::Uuid(entry.contribution.event))?, draft) {
-            (Some(event), Some(draft)) => Some(event.with_displaced_draft(&draft, overtaken_status(&entry))),
+            (Some(event), Some(draft)) => Some(event.with_displaced_draft(&draft, build_overtaken_status(&entry))),
             (event, draft) => event.or(draft),
         })
     }
@@ -256,7 +256,7 @@ impl EventReader<'_> {
     }
 
     /// The organisation's entries that have a document, in the order in which they were saved.
-    pub(super) fn list_unpublished_contributions(
+    pub(super) fn refresh_and_list_own_drafts(
         &self,
         range: &RangeInclusive<ObjectUuid>,
     ) -> Result<Vec<ContributionEntry>> {
@@ -270,7 +270,7 @@ impl EventReader<'_> {
         Ok(open)
     }
 
-    pub(super) fn draft_index_entry(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
+    pub(super) fn load_draft_index_entry(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
         let load = || self.contributions().load_draft_view(entry);
         let make =
             |authorised: AuthorisedView| Some(DraftIndexEntry(self.render(authorised)?.to_index_entry()?.pack()));
@@ -278,7 +278,7 @@ impl EventReader<'_> {
             self.with_author_access_to_draft(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
         Ok(match line.and_then(|line| line.0.unpack()) {
             Some(line) => Some(line.to_draft(entry.contribution.status_json())),
-            None => self.hidden_draft_placeholder(entry).as_ref().map(IndexEntry::from),
+            None => self.build_hidden_draft_placeholder(entry).as_ref().map(IndexEntry::from),
         })
     }
 
@@ -313,13 +313,13 @@ impl EventReader<'_> {
         contribution.organisation == self.account.organisation.uuid && self.is_in_scope(&contribution.event)
     }
 
-    fn hidden_draft_placeholder(&self, entry: &ContributionEntry) -> Option<ServedEvent> {
+    fn build_hidden_draft_placeholder(&self, entry: &ContributionEntry) -> Option<ServedEvent> {
         let Contribution { event, version, account, .. } = entry.contribution;
         let stub = || ServedEvent::undisclosed(event, version).with_id(self.events.ids.get_or_assign_id(&event));
         (account == self.account.id).then(|| stub().into_draft(entry.contribution.status_json()))
     }
 }
 
-fn overtaken_status(entry: &ContributionEntry) -> Value {
+fn build_overtaken_status(entry: &ContributionEntry) -> Value {
     json!({ "state": "overtaken", "since": entry.contribution.since.0.to_string(), "reason": OVERTAKEN })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::access::Visibility;
+use cresset_hub::access::{AccountId, ReadCheckpoint, Visibility};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -13,6 +13,9 @@ use super::caches::CachedEtag;
 
 /// The same length as MISP's entity tags, which are SHA-1 hashes.
 const ETAG_BYTES: usize = 20;
+
+/// An account, and the digest of its request.
+type CacheKey = (AccountId, [u8; 32]);
 
 /// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
 pub(crate) struct ListWithEtag<T> {
@@ -32,16 +35,8 @@ impl EventReader<'_> {
         is_known: impl Fn(&str) -> bool,
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<ListWithEtag<T>, E> {
-        let cache = &self.events.etags.0;
-        // The cache is per account. A MISP server's lists also depend on what it has fetched, so that goes into the
-        // key.
-        let fetches = if self.server_formats.is_some() { self.last_fetch_token()? } else { Vec::new() };
-        let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
-
-        // A cached `ETag` is of use only if the client has it, and no local tag (a label on an event) has changed.
-        let cached = key
-            .and_then(|key| cache.get(&key))
-            .filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);
+        let key = self.build_cache_key(request)?;
+        let cached = self.find_usable_etag(key, &is_known);
 
         // The client's list is still good if nothing that it can see has changed since the tag was cached.
         let (checkpoint, changed) =
@@ -53,15 +48,29 @@ impl EventReader<'_> {
             _ => build_conditional_list(build()?, &is_known),
         };
 
-        // Cache the `ETag` with our position in the hub's changes, unless the request was cancelled: its list is
-        // then incomplete.
+        self.cache_etag(key, &result.etag, checkpoint);
+        Ok(result)
+    }
+
+    /// Builds the account's cache key for a request. A MISP server's lists also depend on what it has fetched.
+    fn build_cache_key(&self, request: Option<&str>) -> Result<Option<CacheKey>, StoreError> {
+        let fetches = if self.server_formats.is_some() { self.load_last_fetch_token()? } else { Vec::new() };
+        Ok(request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches]))))
+    }
+
+    /// Finds a cached `ETag` that the client has, unless a local tag (a label on an event) has changed since.
+    fn find_usable_etag(&self, key: Option<CacheKey>, is_known: &dyn Fn(&str) -> bool) -> Option<CachedEtag> {
+        self.events.etags.0.get(&key?).filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags)
+    }
+
+    /// Caches an `ETag` with our position in the hub's changes. Skips a cancelled request, whose list is incomplete.
+    fn cache_etag(&self, key: Option<CacheKey>, etag: &str, checkpoint: ReadCheckpoint) {
         if let Some(key) = key
             && !self.is_cancelled()
         {
-            let entry = CachedEtag { etag: result.etag.clone(), checkpoint, local_tags: self.local_tags.clone() };
-            cache.insert(key, entry);
+            let entry = CachedEtag { etag: etag.to_owned(), checkpoint, local_tags: self.local_tags.clone() };
+            self.events.etags.0.insert(key, entry);
         }
-        Ok(result)
     }
 
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.

@@ -2,24 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant, Visibility};
+use cresset_hub::access::{ObjectHandle, ReadGrant, Visibility};
 use cresset_interop::misp::server::{
     EventHistory, EventName, EventOutline, ServedEvent, ServedSighting, ServerContext, in_seconds,
 };
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRef;
 
 use super::converted::is_converted;
 use super::timestamps::LastFetch;
-use super::{EventReader, EventView, MispEventService};
+use super::{EventReader, EventView};
 use crate::organisations::host_organisation;
 
 /// Maximum units of earlier versions replayed per response: ten versions of the largest event, or thousands of a typical one.
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;
-/// Maximum fetched versions remembered per account and event.
-const FETCHED_MAX: usize = 256;
 
 pub(crate) struct PulledEvent {
     /// The current version, or an empty stand-in if that is hidden.
@@ -38,7 +35,7 @@ pub(crate) struct PulledEvent {
 impl PulledEvent {
     /// The event in portions (subsets of its elements), converted for a MISP server.
     pub(crate) fn portions(&self) -> impl Iterator<Item = Option<ServedEvent>> {
-        portions_for_server(&self.event, self.has_groups, self.is_feed).map(|portion| {
+        convert_portions_for_server(&self.event, self.has_groups, self.is_feed).map(|portion| {
             let mut portion = portion?;
             portion.fields_mut().insert("timestamp".into(), self.timestamp.to_string().into());
             Some(portion)
@@ -55,13 +52,13 @@ impl PulledEvent {
 
     /// Appends the served content to the history, as the version `newest`.
     fn add_to_history(&mut self, newest: &ObjectHandle) {
-        let portions = portions_for_server(&self.event, self.has_groups, self.is_feed).flatten();
+        let portions = convert_portions_for_server(&self.event, self.has_groups, self.is_feed).flatten();
         self.history.add(served_version(newest), false, portions);
     }
 }
 
 /// Converts an event, piece by piece, to the form that MISP servers accept. Yields `None` for a piece that cannot be rebuilt.
-fn portions_for_server(
+fn convert_portions_for_server(
     event: &EventView,
     has_groups: bool,
     is_feed: bool,
@@ -91,13 +88,39 @@ struct PullRequest {
     grant: Option<ReadGrant>,
 }
 
+/// What is known about the versions of an event whose content may be gone: withdrawn ones, and pruned ones (old
+/// editions of a feed, destroyed as routine).
+#[derive(Default)]
+struct RemovedVersions {
+    /// The elements that the server got with each version.
+    outlines: Vec<(ObjectVersion, EventOutline)>,
+    last_pruned: Option<ObjectVersion>,
+}
+
+impl RemovedVersions {
+    fn find_outline(&self, handle: &ObjectHandle) -> Option<&EventOutline> {
+        self.outlines.iter().find(|(version, _)| *version == handle.object.version).map(|(_, outline)| outline)
+    }
+
+    fn is_pruned(&self, handle: &ObjectHandle) -> bool {
+        Some(handle.object.version) <= self.last_pruned
+    }
+
+    /// A feed has thousands of pruned editions, so only those with an outline are replayed: the server may hold them.
+    /// An old edition that escaped pruning is not an exception: without its successors, its deletions would look new
+    /// each time.
+    fn needs_replay(&self, handle: &ObjectHandle) -> bool {
+        !self.is_pruned(handle) || self.find_outline(handle).is_some()
+    }
+}
+
 impl EventReader<'_> {
     /// Prepares an event for a server that pulls or reads the feed, and records the fetch. Returns `None` if the
     /// account could see no version of it.
     pub(crate) fn prepare_and_record_pull(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
         let Some(request) = self.authorise_pull(name)? else { return Ok(None) };
         let Some(mut pulled) = self.load_pulled_event(&request)? else { return Ok(None) };
-        self.assign_timestamps(&request, &mut pulled)?;
+        self.assign_and_record_timestamps(&request, &mut pulled)?;
 
         // Remember what the server got, so that it can be told to delete it later.
         let PullRequest { uuid, newest, fetched, grant, .. } = request;
@@ -105,7 +128,7 @@ impl EventReader<'_> {
             self.record_fetch(&newest.object, fetched);
         }
         if let Some(grant) = &grant {
-            let portions = || portions_for_server(&pulled.event, pulled.has_groups, pulled.is_feed).flatten();
+            let portions = || convert_portions_for_server(&pulled.event, pulled.has_groups, pulled.is_feed).flatten();
             self.record_outline(&newest, grant, || EventOutline::of(portions()));
         }
 
@@ -145,7 +168,7 @@ impl EventReader<'_> {
 
         let event = match grant {
             Some(_) => self.load_content(newest)?,
-            None => Some(self.empty_placeholder(newest).into()),
+            None => Some(self.build_empty_placeholder(newest).into()),
         };
         let Some(event) = event else { return Ok(None) };
         let has_groups = grant.as_ref().is_some_and(|grant| self.may_see_sharing_groups(newest, grant));
@@ -159,8 +182,8 @@ impl EventReader<'_> {
     }
 
     /// Chooses and records timestamps by the server's last fetch: it ignores whatever is not newer than its copy.
-    fn assign_timestamps(&self, request: &PullRequest, pulled: &mut PulledEvent) -> Result<(), StoreError> {
-        let previous = self.previous_fetch(&request.uuid, &request.fetched)?;
+    fn assign_and_record_timestamps(&self, request: &PullRequest, pulled: &mut PulledEvent) -> Result<(), StoreError> {
+        let previous = self.load_previous_fetch(&request.uuid, &request.fetched)?;
         let state = self.compute_served_state(&request.newest, request.grant.as_ref())?;
         let mut served =
             LastFetch::compute_next(previous, state, self.now().0, |version| pulled.history.restricts_after(version));
@@ -177,7 +200,7 @@ impl EventReader<'_> {
         }
 
         pulled.timestamp = served.timestamp;
-        self.record_served(&request.uuid, previous, served);
+        self.record_last_fetch(&request.uuid, previous, served);
         Ok(())
     }
 
@@ -196,7 +219,9 @@ impl EventReader<'_> {
         let Some((grant, event)) = self.decide_visibility(&handle)?.grant().zip(self.load_content(&handle)?) else {
             return Ok(None);
         };
-        self.record_outline(&handle, &grant, || EventOutline::of(portions_for_server(&event, false, false).flatten()));
+        self.record_outline(&handle, &grant, || {
+            EventOutline::of(convert_portions_for_server(&event, false, false).flatten())
+        });
         Ok(Some(event))
     }
 
@@ -210,38 +235,40 @@ impl EventReader<'_> {
         fetched: &[ObjectVersion],
         with_tags: bool,
     ) -> Result<EventHistory, StoreError> {
-        let mut history = EventHistory::default();
-
-        // The content of a withdrawn version may be gone, as may that of a pruned one (an old edition of a feed,
-        // destroyed as routine). Its outline, a stored list of its elements, is used instead.
-        let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
-        let outlines = if has_withdrawn { self.load_outlines(event)? } else { Vec::new() };
-        let find_outline = |version| outlines.iter().find(|(outlined, _)| *outlined == version);
-
-        // A feed has thousands of pruned editions, so replay only those with an outline, which this server may
-        // hold. An old edition that escaped pruning is no exception: without its successors, its deletions would
-        // look new each time.
-        let last_pruned = if has_withdrawn { self.objects.last_pruned_version(event)? } else { None };
-        let is_pruned = |version| Some(version) <= last_pruned;
+        let removed = self.load_removed_versions(event, versions)?;
         let mut relevant = versions.to_vec();
-        relevant.retain(|handle| !is_pruned(handle.object.version) || find_outline(handle.object.version).is_some());
+        relevant.retain(|handle| removed.needs_replay(handle));
 
         // Replay in order, leaving out the oldest versions if there is too much.
+        let mut history = EventHistory::default();
         let mut remaining = limit_to_replay_budget(&relevant).iter().peekable();
         while let Some(handle) = remaining.next() {
-            let version = handle.object.version;
-            let outline = find_outline(version).map(|(_, outline)| outline);
-            self.replay_version(&mut history, handle, outline, fetched, with_tags)?;
+            self.replay_version(&mut history, handle, removed.find_outline(handle), fetched, with_tags)?;
 
             // A withdrawal removes everything, so a run of withdrawn versions is followed by an empty one. Pruning
             // does not count: there, it is the next edition that removes values.
             let ends_withdrawn_run = handle.is_withdrawn && remaining.peek().is_none_or(|next| !next.is_withdrawn);
-            if ends_withdrawn_run && !is_pruned(version) {
+            if ends_withdrawn_run && !removed.is_pruned(handle) {
                 history.add(served_version(handle), false, std::iter::empty());
             }
         }
 
         Ok(history)
+    }
+
+    /// Loads what is known about an event's withdrawn or pruned versions, if `versions` has any.
+    fn load_removed_versions(
+        &self,
+        event: &ObjectUuid,
+        versions: &[ObjectHandle],
+    ) -> Result<RemovedVersions, StoreError> {
+        if !versions.iter().any(|handle| handle.is_withdrawn) {
+            return Ok(RemovedVersions::default());
+        }
+        Ok(RemovedVersions {
+            outlines: self.load_outlines(event)?,
+            last_pruned: self.objects.last_pruned_version(event)?,
+        })
     }
 
     /// Adds one earlier version of an event to `history`, which works out what a MISP server must be told to
@@ -258,7 +285,7 @@ impl EventReader<'_> {
         let version = handle.object.version;
 
         // The server may have skipped this version. Date its changes by the version that first brought them there.
-        let timestamp = ObjectVersion(in_seconds(first_sent_version(version, fetched).0));
+        let timestamp = ObjectVersion(in_seconds(find_first_sent_version(version, fetched).0));
 
         // The content of a withdrawn version may be destroyed, but its outline remains.
         if handle.is_withdrawn
@@ -278,7 +305,8 @@ impl EventReader<'_> {
         // Otherwise, open the old version and add it in the form in which a server gets it.
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let earlier = self.open_superseded(handle)?;
-        let portions = earlier.iter().flat_map(|(event, has_groups)| portions_for_server(event, *has_groups, is_feed));
+        let portions =
+            earlier.iter().flat_map(|(event, has_groups)| convert_portions_for_server(event, *has_groups, is_feed));
 
         // Track tags only if the server had them: on a first import, MISP attaches even tags that are marked as
         // deleted.
@@ -291,17 +319,19 @@ impl EventReader<'_> {
         let Some(handle) = self.current_handle(event)? else {
             let is_held = self.is_in_scope(event) && self.has_fetched(event)?;
             let withdrawn = if is_held { self.objects.list_version_handles(event)?.pop() } else { None };
-            return Ok(withdrawn.filter(|handle| handle.is_withdrawn).map(|handle| self.empty_placeholder(&handle)));
+            return Ok(withdrawn
+                .filter(|handle| handle.is_withdrawn)
+                .map(|handle| self.build_empty_placeholder(&handle)));
         };
         let is_retired =
             matches!(self.decide_visibility(&handle)?, Visibility::Hidden) && self.can_see_earlier_version(&handle)?;
-        Ok(is_retired.then(|| self.empty_placeholder(&handle)))
+        Ok(is_retired.then(|| self.build_empty_placeholder(&handle)))
     }
 
     /// Returns the events that the account's MISP server once fetched, and that are now withdrawn or hidden from
     /// it. It would keep its copies if we merely stopped listing them, so it is offered an empty version of each, a
     /// [tombstone](Self::build_tombstone). After the first call, only these and changed events are read.
-    pub(crate) fn fetched_events_with_tombstone(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    pub(crate) fn find_fetched_events_with_tombstone(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         // The cache has the last result (the "retired" events), and a checkpoint from which to ask for changes.
         let cache = &self.events.retired.0;
         let account = self.account.id;
@@ -313,10 +343,7 @@ impl EventReader<'_> {
             // Check the union of the last result and what has changed since.
             (Some((_, retired)), Some(changed)) => &retired | &changed,
             // Without a usable cache, check every event that the account has ever fetched.
-            _ => {
-                let fetched = self.events.pulled_versions.list_names(&format!("{account}/"))?;
-                fetched.iter().filter_map(|event| ObjectUuid::parse_hyphenated(event).ok()).collect()
-            }
+            _ => self.list_fetched_events()?,
         };
 
         let mut retired = BTreeSet::new();
@@ -331,11 +358,7 @@ impl EventReader<'_> {
         Ok(retired)
     }
 
-    pub(crate) fn has_fetched(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(!self.load_fetched_versions(event)?.is_empty())
-    }
-
-    fn empty_placeholder(&self, handle: &ObjectHandle) -> ServedEvent {
+    fn build_empty_placeholder(&self, handle: &ObjectHandle) -> ServedEvent {
         let host = host_organisation(&self.events.hub);
         let context = ServerContext { host: &host, creator: &host, published: handle.stored };
         ServedEvent::retired(handle.object.uuid, served_version(handle), context)
@@ -344,19 +367,15 @@ impl EventReader<'_> {
     /// Whether the account can see a version before this one.
     pub(crate) fn can_see_earlier_version(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
         if is_converted(newest) {
-            return Ok(self
-                .load_fetched_versions(&newest.object.uuid)?
-                .iter()
-                .any(|version| *version < newest.object.version));
+            let fetched = self.load_fetched_versions(&newest.object.uuid)?;
+            return Ok(fetched.iter().any(|version| *version < newest.object.version));
         }
+
         let mut versions = self.objects.list_version_handles(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
         for handle in limit_to_replay_budget(&versions).iter().rev() {
             // Visibility cannot be evaluated for an erased version, so use the fetch record.
-            if self.objects.decide_uncached(handle)?.is_some()
-                || (handle.is_withdrawn
-                    && self.load_fetched_versions(&handle.object.uuid)?.contains(&handle.object.version))
-            {
+            if self.objects.decide_uncached(handle)?.is_some() || self.was_fetched_before_withdrawal(handle)? {
                 return Ok(true);
             }
         }
@@ -367,7 +386,7 @@ impl EventReader<'_> {
     fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
         Ok(self.objects.open_superseded(handle)?.and_then(|authorised| {
             let has_groups = self.may_see_sharing_groups(handle, authorised.grant());
-            Some((self.render_unregistered(authorised)?, has_groups))
+            Some((self.render_authorised_view(authorised)?, has_groups))
         }))
     }
 
@@ -381,54 +400,11 @@ impl EventReader<'_> {
             && !grant.is_anonymous()
             && self.objects.is_from_group_member(handle, grant)
     }
-
-    fn load_fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
-        let bytes = self.events.pulled_versions.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
-        Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
-    }
-
-    fn record_fetch(&self, object: &ObjectRef, mut fetched: Vec<ObjectVersion>) {
-        if fetched.contains(&object.version) {
-            return;
-        }
-        fetched.push(object.version);
-        let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
-        let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
-        if let Err(error) = self.events.pulled_versions.set(&fetched_key(&self.account.id, &object.uuid), &bytes)
-            && !self.events.pulled_versions.is_read_only()
-        {
-            // A full disk must not stop reads.
-            tracing::warn!(%error, "cannot record a pull: tags that are removed from this version will stay on the server");
-        }
-    }
-}
-
-impl MispEventService {
-    /// The names of the accounts whose MISP server has pulled an event.
-    pub(crate) fn accounts_that_pulled(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
-        let accounts = self.accounts.snapshot();
-        let mut names = Vec::new();
-        let mut from = String::new();
-        // Few accounts ever pull, so seek from one account's rows to the next instead of checking every account.
-        while let Some((row, _)) = self.pulled_versions.read_range("", &from, 1)?.pop() {
-            let id = row.split('/').next().unwrap_or_default();
-            if let Some(account) = AccountId::parse(id).and_then(|id| accounts.get(&id)) {
-                names.extend(self.pulled_versions.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
-            }
-            // `0` sorts directly after `/`.
-            from = format!("{id}0");
-        }
-        Ok(names)
-    }
-}
-
-fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
-    format!("{account}/{}", event.hyphenated())
 }
 
 /// The version in which a server was first sent the changes of `version`, which it may have skipped between two fetches. Dating
 /// deletions by it keeps their timestamps the same after a skipped edition is pruned.
-fn first_sent_version(version: ObjectVersion, fetched: &[ObjectVersion]) -> ObjectVersion {
+fn find_first_sent_version(version: ObjectVersion, fetched: &[ObjectVersion]) -> ObjectVersion {
     if !fetched.iter().any(|earlier| *earlier < version) {
         return version;
     }

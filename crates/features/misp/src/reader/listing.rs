@@ -1,5 +1,6 @@
 //! Lists of events that mix published ones with drafts, and lookups of single elements in them.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -62,7 +63,7 @@ impl ListedEvent<'_, '_> {
         self.draft.is_none().then_some(self.handle)
     }
 
-    pub(crate) fn index_entry(&self) -> Result<Option<IndexEntry>, StoreError> {
+    pub(crate) fn load_index_entry(&self) -> Result<Option<IndexEntry>, StoreError> {
         self.draft.map_or_else(|| self.reader.load_index_entry(self.handle), |(_, line)| Ok(Some(line.clone())))
     }
 
@@ -73,14 +74,14 @@ impl ListedEvent<'_, '_> {
             .and_then(|handle| order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored))
         {
             Some(key) => Ok(self.reader.decide_visibility(self.handle)?.grant().map(|_| key)),
-            None => Ok(self.index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
+            None => Ok(self.load_index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
         }
     }
 
     /// Returns whether the event may have an element, judging by its index entry, which lists no attributes.
     fn may_contain(&self, kind: ElementKind, name: EventName) -> Result<bool, StoreError> {
         let is_wanted = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
-        Ok(kind == ElementKind::Attribute || self.index_entry()?.is_some_and(|line| line.has_element(&is_wanted)))
+        Ok(kind == ElementKind::Attribute || self.load_index_entry()?.is_some_and(|line| line.has_element(&is_wanted)))
     }
 }
 
@@ -123,21 +124,12 @@ impl<'a> EventReader<'a> {
 
         for handle in self.scan_current_versions(local_query.as_ref().unwrap_or(query)) {
             let handle = &handle?;
-
-            // Authors may see more of their own events than others do, which takes a reader with their rights.
-            let owner_reader = match listing {
-                ListingScope::AsAuthor | ListingScope::Own => self.reader_for_own_event(handle)?,
-                ListingScope::Published | ListingScope::WithDrafts => None,
-            };
-
-            // Skip an event that was visited as a draft, or that is somebody else's when only own ones are wanted.
-            let is_replaced_by_draft = drafted.contains(&handle.object.uuid);
-            if is_replaced_by_draft || (listing == ListingScope::Own && owner_reader.is_none()) {
+            let Some(reader) = &self.choose_reader_for_event(listing, handle)? else { continue };
+            if drafted.contains(&handle.object.uuid) {
                 continue;
             }
 
             // The content is not loaded here. `visit` opens the event if it needs to.
-            let reader = owner_reader.as_ref().unwrap_or(self);
             if visit(&ListedEvent { reader, handle, draft: None, content: Cell::new(None) })?.is_break() {
                 break;
             }
@@ -145,8 +137,20 @@ impl<'a> EventReader<'a> {
         Ok(())
     }
 
+    /// Chooses the reader for a published event: authors may see more of it than others do. Returns `None` if the
+    /// event is outside `listing`.
+    fn choose_reader_for_event(&self, listing: ListingScope, handle: &ObjectHandle) -> Result<Option<Cow<'_, Self>>> {
+        Ok(match listing {
+            ListingScope::Published | ListingScope::WithDrafts => Some(Cow::Borrowed(self)),
+            ListingScope::AsAuthor => {
+                Some(self.build_reader_for_own_event(handle)?.map_or(Cow::Borrowed(self), Cow::Owned))
+            }
+            ListingScope::Own => self.build_reader_for_own_event(handle)?.map(Cow::Owned),
+        })
+    }
+
     /// If the account's organisation published this event, returns a reader that gives its authors full access.
-    fn reader_for_own_event(&self, handle: &ObjectHandle) -> Result<Option<Self>> {
+    fn build_reader_for_own_event(&self, handle: &ObjectHandle) -> Result<Option<Self>> {
         if handle.origin != self.events.hub.id() {
             return Ok(None);
         }
@@ -204,18 +208,14 @@ impl<'a> EventReader<'a> {
         Ok(found)
     }
 
+    /// Visits the organisation's visible drafts that may affect `query`, until `visit` breaks.
     pub(super) fn for_each_draft(&self, query: &Query, visit: ListingVisitor<'_, 'a>) -> Result<()> {
-        for entry in self.list_unpublished_contributions(&query.uuids)? {
+        for entry in self.refresh_and_list_own_drafts(&query.uuids)? {
             if !self.draft_may_affect_search(&entry, &query.terms)? {
                 continue;
             }
 
-            // The cached index entry needs the whole draft, so a search for single elements makes one from its part.
-            let (line, content) = match self.element_filter {
-                Some(_) => self.open_draft(&entry)?.map_or((None, None), |event| (event.to_index_entry(), Some(event))),
-                None => (self.draft_index_entry(&entry)?, None),
-            };
-            let Some(line) = line else { continue };
+            let Some((line, content)) = self.load_draft_for_listing(&entry)? else { continue };
 
             let handle = &self.draft_handle(&entry);
             let listed =
@@ -225,6 +225,17 @@ impl<'a> EventReader<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Loads a draft's index entry, with its content if that had to be opened. Returns `None` if it is hidden.
+    fn load_draft_for_listing(&self, entry: &ContributionEntry) -> Result<Option<(IndexEntry, Option<EventView>)>> {
+        if self.element_filter.is_none() {
+            return Ok(self.load_draft_index_entry(entry)?.map(|line| (line, None)));
+        }
+
+        // The cached index entry needs the whole draft, so a search for single elements makes one from its part.
+        let Some(event) = self.open_draft(entry)? else { return Ok(None) };
+        Ok(event.to_index_entry().map(|line| (line, Some(event))))
     }
 
     /// Finds an element, such as an attribute, together with the event that contains it. Clients name an element
@@ -248,7 +259,18 @@ impl<'a> EventReader<'a> {
             ElementKind::Attribute => IndexSelection::any_of([IndexFeature::Element(name)]),
             _ => IndexSelection::with_element(name),
         };
-        let query = self.build_query(&selection)?;
+        self.find_element_in_selection(listing, &selection, kind, name)
+    }
+
+    /// Finds an element in the first of the events that match `selection` and have it.
+    fn find_element_in_selection(
+        &self,
+        listing: ListingScope,
+        selection: &IndexSelection,
+        kind: ElementKind,
+        name: EventName,
+    ) -> Result<Option<LocatedElement>> {
+        let query = self.build_query(selection)?;
 
         // If the search index can narrow things down, also open only the matching elements of each event.
         let reader =
@@ -269,7 +291,7 @@ impl<'a> EventReader<'a> {
 
     /// Finds an event, as an element of itself.
     fn locate_event(&self, listing: ListingScope, name: EventName) -> Result<Option<LocatedElement>> {
-        let is_own = match self.find_own_contribution(name)? {
+        let is_own = match self.find_and_reconcile_own_contribution(name)? {
             Some(entry) => !self.is_draft_displaced(&entry)?,
             None => false,
         };

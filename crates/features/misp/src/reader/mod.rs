@@ -9,6 +9,7 @@ mod converted;
 mod drafts;
 mod etags;
 mod events;
+mod fetches;
 mod history;
 mod index;
 mod listing;

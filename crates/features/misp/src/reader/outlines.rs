@@ -16,15 +16,32 @@ use super::{EventReader, MispEventService};
 /// How many earlier versions keep their outlines for one account. A pull can fail, so the server may still hold one of those.
 const EARLIER_OUTLINES_MAX: usize = 4;
 
+/// The versions whose outlines are kept: the current one, the latest few before it, and withdrawn ones.
+struct OutlineRetention {
+    current: u64,
+    newest_outdated: Option<u64>,
+    withdrawn: BTreeSet<u64>,
+}
+
+impl OutlineRetention {
+    fn should_keep(&self, (version, _): &ServedCopyId) -> bool {
+        *version == self.current || Some(*version) > self.newest_outdated || self.withdrawn.contains(version)
+    }
+}
+
 impl MispEventService {
-    /// The names of the accounts whose server has fetched an event, each with the newest version served to it.
-    pub(crate) fn accounts_with_copy(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
+    /// The names of the accounts whose server has fetched an event, each with the version last served to it: the
+    /// older one, if it both pulls and reads the feed.
+    pub(crate) fn list_accounts_with_copy(
+        &self,
+        event: &ObjectUuid,
+    ) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
         let ids = BTreeSet::from_iter(self.outlines.stored.list_names(&format!("{}/account/", event.hyphenated()))?);
         let accounts = self.accounts.snapshot();
         let mut holders = Vec::new();
         for account in ids.iter().filter_map(|id| accounts.get(&AccountId::parse(id)?)) {
             let version =
-                self.last_fetches_of_event(&account.id, event)?.iter().map(|served| served.state.version).min();
+                self.load_last_fetches_of_event(&account.id, event)?.iter().map(|served| served.state.version).min();
             holders.push((account.name.clone(), ObjectVersion(version.unwrap_or_default())));
         }
         Ok(holders)
@@ -69,14 +86,7 @@ impl EventReader<'_> {
         let is_stored = outlines.stored.get(&outline_key(event, &copy))?.is_some();
         let new_outline = if is_stored { None } else { Some(outline()) };
 
-        // A download can fail, so the server may still hold an older copy. Keep the outlines of this version, of
-        // the latest few before it, and of withdrawn ones.
-        let withdrawn = self.withdrawn_versions(event)?;
-        let held_versions = BTreeSet::from_iter(outlines.load_copy_ids(&row)?.into_iter().map(|(version, _)| version));
-        let newest_outdated = held_versions.into_iter().nth_back(EARLIER_OUTLINES_MAX);
-        let is_needed = |(version, _): &ServedCopyId| {
-            *version == copy.0 || Some(*version) > newest_outdated || withdrawn.contains(version)
-        };
+        let retention = self.decide_outline_retention(event, copy)?;
 
         let _writing = outlines.write_lock.lock();
         if let Some(outline) = new_outline {
@@ -84,8 +94,22 @@ impl EventReader<'_> {
         }
 
         // Read the row again under the lock, add this copy, and drop those that are not needed.
-        let (needed, unused) = outlines.load_copy_ids(&row)?.into_iter().chain([copy]).partition(is_needed);
+        let copies = outlines.load_copy_ids(&row)?.into_iter().chain([copy]);
+        let (needed, unused) = copies.partition(|copy| retention.should_keep(copy));
         self.replace_copies(event, needed, unused)
+    }
+
+    /// Decides which of an event's outlines the account still needs once its server has fetched a copy.
+    fn decide_outline_retention(
+        &self,
+        event: &ObjectUuid,
+        (current, _): ServedCopyId,
+    ) -> Result<OutlineRetention, StoreError> {
+        let withdrawn = self.withdrawn_versions(event)?;
+        let held = self.events.outlines.load_copy_ids(&self.account_copies_key(event))?;
+        let held_versions = BTreeSet::from_iter(held.into_iter().map(|(version, _)| version));
+        let newest_outdated = held_versions.into_iter().nth_back(EARLIER_OUTLINES_MAX);
+        Ok(OutlineRetention { current, newest_outdated, withdrawn })
     }
 
     /// Stores the copies that the account's server may hold, and releases the outlines of the `unused` ones.

@@ -143,7 +143,7 @@ impl<'a> EventReader<'a> {
     }
 
     /// An index entry sufficient for [`IndexEntry::minimal`]. Reads the extract only if the summary does not determine the creator.
-    pub(crate) fn minimal_index_entry(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+    pub(crate) fn load_minimal_index_entry(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
         if is_converted(handle) {
             return self.load_index_entry(handle);
         }
@@ -174,11 +174,12 @@ impl<'a> EventReader<'a> {
         } else if !is_converted(authorised.handle()) {
             self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
         }
-        self.render_unregistered(authorised)
+        self.render_authorised_view(authorised)
     }
 
-    /// Like `render`, without assigning numeric ids. Used for superseded versions, which are only compared.
-    pub(super) fn render_unregistered(&self, authorised: AuthorisedView) -> Option<EventView> {
+    /// Like [`Self::render`], without assigning numeric ids to a MISP event: for superseded versions, which are
+    /// only compared, and for events whose ids are registered already.
+    pub(super) fn render_authorised_view(&self, authorised: AuthorisedView) -> Option<EventView> {
         if is_converted(authorised.handle()) {
             return self.render_converted(&authorised);
         }

@@ -73,7 +73,7 @@ impl EventReader<'_> {
 
         // The first batch may already fill the page, so start no worker before it is visited.
         let first = batches.next_batch(0)?;
-        let first = RenderedBatch { events: self.render_small_events(&first)?, handles: first };
+        let first = RenderedBatch { events: self.register_and_render_small_events(&first)?, handles: first };
         if first.handles.is_empty() || first.visit_each(&mut visit)?.is_break() {
             return Ok(());
         }
@@ -113,7 +113,7 @@ impl EventReader<'_> {
             }
 
             let copy = handles.clone();
-            let thread = Builder::new().spawn_scoped(scope, move || self.render_small_events(&copy)).ok();
+            let thread = Builder::new().spawn_scoped(scope, move || self.register_and_render_small_events(&copy)).ok();
             running.push_back(RunningBatch { handles, thread });
         }
         Ok(())
@@ -124,13 +124,13 @@ impl EventReader<'_> {
         let Some(RunningBatch { handles, thread }) = batch else { return Ok(RenderedBatch::default()) };
         let events = match thread {
             Some(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?,
-            None => self.render_small_events(&handles)?,
+            None => self.register_and_render_small_events(&handles)?,
         };
         Ok(RenderedBatch { handles, events })
     }
 
     /// The content of those events that [`cresset_hub::access::Reader::open_small_objects`] opens. Their numeric ids are registered together.
-    fn render_small_events(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<EventView>>, StoreError> {
+    fn register_and_render_small_events(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<EventView>>, StoreError> {
         let native: Vec<ObjectHandle> = handles.iter().filter(|handle| !is_converted(handle)).cloned().collect();
         let opened = self.objects.open_small_objects(&native)?;
         let are_registered = self.events.ids.register_events(opened.iter().flatten().map(|it| it.view()));
@@ -138,7 +138,7 @@ impl EventReader<'_> {
         let mut opened = opened.into_iter();
         let render = |handle: &ObjectHandle| {
             let authorised = if is_converted(handle) { None } else { opened.next()? }?;
-            let event = if are_registered { self.render_unregistered(authorised) } else { self.render(authorised) }?;
+            let event = if are_registered { self.render_authorised_view(authorised) } else { self.render(authorised) }?;
             Some(event.with_local_tags(self.local_tags_of(&handle.object.uuid)))
         };
         Ok(handles.iter().map(render).collect())

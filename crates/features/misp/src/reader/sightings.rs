@@ -41,19 +41,19 @@ pub(crate) enum SightingReporterScope {
 
 impl EventReader<'_> {
     /// A detector that decides which indicators are fit for detection, based on everything visible to the account.
-    pub(crate) fn indicator_assessor(&self) -> Result<IndicatorAssessor<'_>, StoreError> {
+    pub(crate) fn create_indicator_assessor(&self) -> Result<IndicatorAssessor<'_>, StoreError> {
         IndicatorAssessor::new(&self.objects, &self.events.sightings)
     }
 
     /// The published version of an event, unless it is hidden.
-    pub(crate) fn visible_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+    pub(crate) fn find_visible_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
         let Some(handle) = self.current_handle(event)? else { return Ok(None) };
         Ok(self.objects.resolve_visibility(&handle)?.grant().map(|_| handle))
     }
 
     pub(crate) fn load_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
         let Some(handle) = self.current_handle(event)? else { return Ok(Vec::new()) };
-        Ok(self.to_served_sightings(self.events.sightings.list_visible(&self.objects, &handle)?))
+        Ok(self.assign_sighting_ids_and_reporters(self.events.sightings.list_visible(&self.objects, &handle)?))
     }
 
     /// Like [`Self::load_sightings`], plus those that the account's organisation reported on attributes of its draft.
@@ -68,9 +68,9 @@ impl EventReader<'_> {
         let mut own = self.events.sightings.list_own(self.objects.principal(), event.uuid())?;
         own.retain(|one| !known.contains(&one.sighting.uuid));
         if !own.is_empty() {
-            let attributes = attribute_uuids(event);
+            let attributes = collect_attribute_uuids(event);
             own.retain(|one| attributes.contains(&one.sighting.attribute));
-            served.extend(self.to_served_sightings(own.into_iter().map(Into::into).collect()));
+            served.extend(self.assign_sighting_ids_and_reporters(own.into_iter().map(Into::into).collect()));
         }
         Ok(served)
     }
@@ -78,14 +78,13 @@ impl EventReader<'_> {
     /// The events that have sightings, including hidden ones. Events with a draft come first, as in every list.
     pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
         let mut sighted = BTreeSet::from_iter(self.events.sightings.sighted_objects()?);
-        let drafts =
-            self.list_unpublished_contributions(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
+        let drafts = self.refresh_and_list_own_drafts(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
         let drafts: Vec<_> = drafts.filter(|event| sighted.remove(event)).collect();
         Ok(drafts.into_iter().chain(sighted).collect())
     }
 
     /// When the last visible sighting of an event arrived.
-    pub(crate) fn last_sighting_time(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
+    pub(crate) fn find_last_sighting_arrival(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
         Ok(self.events.sightings.list_visible(&self.objects, handle)?.iter().map(|one| one.reported.stored).max())
     }
 
@@ -111,7 +110,7 @@ impl EventReader<'_> {
     }
 
     /// Changes when a visible sighting of an event is added; 0 if there is none.
-    pub(super) fn sightings_digest(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
+    pub(super) fn compute_sightings_digest(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
         let number = |one: &VisibleSighting| {
             one.reported.sighting.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last))
         };
@@ -175,7 +174,7 @@ impl EventReader<'_> {
             .events
             .sightings
             .store_reported(self.objects.principal(), attributes.iter().map(sighting).collect())?;
-        Ok(self.to_served_sightings(added.into_iter().map(Into::into).collect()))
+        Ok(self.assign_sighting_ids_and_reporters(added.into_iter().map(Into::into).collect()))
     }
 
     /// Adds sightings that a server passes on, if their attributes are visible in this event; returns how many are new.
@@ -207,31 +206,41 @@ impl EventReader<'_> {
     }
 
     /// Assigns ids and reporters to sightings. An undisclosed reporter is replaced by this hub.
-    fn to_served_sightings(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
+    fn assign_sighting_ids_and_reporters(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
         self.events.ids.register(&visible.iter().map(|one| one.reported.sighting.uuid).collect::<Vec<_>>());
         let host = host_organisation(&self.events.hub);
         let mut names = HashMap::new();
 
-        let serve = |VisibleSighting { reported, is_attributable }| {
-            let (reporter, source) = match reported.reporter {
-                SightingReporter::Hub { hub, is_passed_on: false, .. } if is_attributable => {
-                    (member_organisation(&self.events.hub, &hub), String::new())
-                }
-                SightingReporter::Hub { .. } => (None, String::new()),
-                SightingReporter::Account { organisation: uuid, source, .. } => {
-                    match names.entry(uuid).or_insert_with(|| self.reporter_name(&uuid)).clone() {
-                        Some(name) => (Some(Organisation { uuid, name }), source),
-                        None => (None, String::new()),
-                    }
-                }
-            };
-            ServedSighting { sighting: reported.sighting, source, reporter: reporter.unwrap_or_else(|| host.clone()) }
-        };
-        visible.into_iter().map(serve).collect()
+        let mut served = Vec::with_capacity(visible.len());
+        for VisibleSighting { reported, is_attributable } in visible {
+            let disclosed = self.identify_reporter(reported.reporter, is_attributable, &mut names);
+            let (reporter, source) = disclosed.unwrap_or_else(|| (host.clone(), String::new()));
+            served.push(ServedSighting { sighting: reported.sighting, source, reporter });
+        }
+        served
+    }
+
+    /// Returns a sighting's organisation and source, if the account may know them. `names` caches the look-ups.
+    fn identify_reporter(
+        &self,
+        reporter: SightingReporter,
+        is_attributable: bool,
+        names: &mut HashMap<ObjectUuid, Option<String>>,
+    ) -> Option<(Organisation, String)> {
+        match reporter {
+            SightingReporter::Hub { hub, is_passed_on: false, .. } if is_attributable => {
+                Some((member_organisation(&self.events.hub, &hub)?, String::new()))
+            }
+            SightingReporter::Hub { .. } => None,
+            SightingReporter::Account { organisation: uuid, source, .. } => {
+                let name = names.entry(uuid).or_insert_with(|| self.find_disclosable_reporter_name(&uuid)).clone()?;
+                Some((Organisation { uuid, name }, source))
+            }
+        }
     }
 
     /// A constituent sees only its own name as reporter. The hub's own organisation sees all names.
-    fn reporter_name(&self, organisation: &ObjectUuid) -> Option<String> {
+    fn find_disclosable_reporter_name(&self, organisation: &ObjectUuid) -> Option<String> {
         if self.account.organisation.uuid == *organisation {
             return Some(self.account.organisation.name.clone());
         }
@@ -247,7 +256,8 @@ impl EventReader<'_> {
 
 /// Points sightings at the stored UUIDs of their attributes, which servers may know by mapped ones. Drops the rest.
 fn resolve_sighted_attributes(event: &EventView, sightings: &mut Vec<(Sighting, String)>) {
-    let stored: HashMap<_, _> = attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();
+    let stored: HashMap<_, _> =
+        collect_attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();
     sightings.retain_mut(|(sighting, _)| {
         let Some(uuid) = stored.get(&portable_uuid(&sighting.attribute)) else { return false };
         sighting.attribute = *uuid;
@@ -275,7 +285,7 @@ fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) {
     }
 }
 
-fn attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {
+fn collect_attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {
     let uuid = |(_, attribute): (Option<&Fields>, &Fields)| parse_json_uuid(attribute.get("uuid"));
     event.readable_portions().flat_map(|portion| Vec::from_iter(portion.attributes().filter_map(uuid))).collect()
 }

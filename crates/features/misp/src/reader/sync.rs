@@ -101,7 +101,7 @@ impl EventReader<'_> {
     ) -> Result<(), StoreError> {
         let Some(grant) = self.decide_visibility(handle)?.grant() else { return Ok(()) };
         let version = handle.object.version.0;
-        let sightings = self.sightings_digest(handle)?;
+        let sightings = self.compute_sightings_digest(handle)?;
         let fingerprint = EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 };
         fingerprints.insert(handle.object.uuid, fingerprint);
         Ok(())
@@ -149,8 +149,8 @@ impl EventReader<'_> {
         Ok(context)
     }
 
-    /// See [`Reader::find_changes_since`](cresset_hub::access::Reader::changed_since). A new note or proposal changes the event that it is about.
-    pub(crate) fn changed_since(
+    /// See [`cresset_hub::access::Reader::find_changes_since`]. A new note or proposal changes the event that it is about.
+    pub(crate) fn find_changes_since(
         &self,
         earlier: Option<&ReadCheckpoint>,
     ) -> Result<(ReadCheckpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
@@ -174,23 +174,23 @@ impl EventReader<'_> {
         let reason = self.objects.unavailability_reason(event)?;
         if let (None, Some(handle)) = (reason, self.current_handle(event)?) {
             // Policy shows it, but it has no indicator left, or its format is not served any more.
-            return Ok(
-                matches!(self.decide_visibility(&handle)?, Visibility::Hidden).then_some(Unavailability::Temporarily)
-            );
-        }
-        if reason != Some(Unavailability::Permanently) {
-            return Ok(reason);
+            let is_hidden = matches!(self.decide_visibility(&handle)?, Visibility::Hidden);
+            return Ok(is_hidden.then_some(Unavailability::Temporarily));
         }
 
-        let may_return = match self.events.withdrawals.latest_withdrawal_class(event)? {
-            Some(class) => class == Class::Error,
-            None => self
-                .objects
-                .list_version_handles(event)?
-                .last()
-                .is_some_and(|newest| newest.has_expired_unit(self.now())),
-        };
-        Ok(if may_return { Some(Unavailability::Temporarily) } else { reason })
+        if reason == Some(Unavailability::Permanently) && self.may_be_republished(event)? {
+            return Ok(Some(Unavailability::Temporarily));
+        }
+        Ok(reason)
+    }
+
+    /// Whether an event was withdrawn as an error or, without a withdrawal, has expired.
+    fn may_be_republished(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+        if let Some(class) = self.events.withdrawals.latest_withdrawal_class(event)? {
+            return Ok(class == Class::Error);
+        }
+        let versions = self.objects.list_version_handles(event)?;
+        Ok(versions.last().is_some_and(|newest| newest.has_expired_unit(self.now())))
     }
 
     /// The elements and tags of all versions of an event, to compare with a server's copy. Includes hidden ones: never serve it.

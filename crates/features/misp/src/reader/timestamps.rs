@@ -37,6 +37,15 @@ pub(super) struct ServedState {
     sightings: u64,
 }
 
+impl ServedState {
+    /// Whether `new` has the same version and visible parts. Old records have no digest of those, and count as
+    /// unchanged while the event is visible.
+    fn has_same_content(&self, new: &Self) -> bool {
+        let is_same_view = self.view == new.view || (self.view == Some(UNKNOWN_VIEW) && new.view.is_some());
+        self.version == new.version && is_same_view
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct LastFetch {
@@ -79,11 +88,8 @@ impl LastFetch {
         let old_state = previous.state;
         let min_timestamp = previous.timestamp.saturating_add(1);
 
-        // Unchanged content keeps its timestamp, unless there are new sightings to fetch. Old records have no
-        // digest (`UNKNOWN_VIEW`), and count as unchanged while the event is visible.
-        let is_same_view =
-            old_state.view == state.view || (old_state.view == Some(UNKNOWN_VIEW) && state.view.is_some());
-        if old_state.version == state.version && is_same_view {
+        // Unchanged content keeps its timestamp, unless there are new sightings to fetch.
+        if old_state.has_same_content(&state) {
             let timestamp = if old_state.sightings == state.sightings { previous.timestamp } else { min_timestamp };
             return Self { state, timestamp, ..previous };
         }
@@ -164,7 +170,7 @@ impl EventReader<'_> {
 
     /// The timestamp to list for an event; `None` if the account never fetched it. Detecting a retraction would require opening the
     /// event, so every change is listed as newer.
-    pub(crate) fn listed_timestamp(
+    pub(crate) fn compute_listed_timestamp(
         &self,
         fetches: &LastFetches,
         event: &ObjectUuid,
@@ -177,12 +183,12 @@ impl EventReader<'_> {
     }
 
     /// The latest timestamp with which an event was served to the account.
-    pub(crate) fn served_timestamp(&self, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
-        Ok(self.events.last_fetches_of_event(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
+    pub(crate) fn load_last_served_timestamp(&self, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
+        Ok(self.events.load_last_fetches_of_event(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
     }
 
     /// A token that changes whenever a fetch changes the timestamps in the account's event lists.
-    pub(super) fn last_fetch_token(&self) -> Result<Vec<u8>, StoreError> {
+    pub(super) fn load_last_fetch_token(&self) -> Result<Vec<u8>, StoreError> {
         Ok(self.events.last_fetches.get(&self.account_key_prefix())?.unwrap_or_default())
     }
 
@@ -195,7 +201,7 @@ impl EventReader<'_> {
         Ok(ServedState {
             version: newest.object.version.0.saturating_add(newest.is_withdrawn.into()),
             view: grant.map(ReadGrant::digest),
-            sightings: if has_sightings { self.sightings_digest(newest)? } else { 0 },
+            sightings: if has_sightings { self.compute_sightings_digest(newest)? } else { 0 },
         })
     }
 
@@ -212,7 +218,7 @@ impl EventReader<'_> {
     }
 
     /// The account's last fetch of an event. Falls back to the `fetched` versions if there is no record.
-    pub(super) fn previous_fetch(
+    pub(super) fn load_previous_fetch(
         &self,
         event: &ObjectUuid,
         fetched: &[ObjectVersion],
@@ -221,7 +227,7 @@ impl EventReader<'_> {
         Ok(row.as_deref().and_then(decode_last_fetch).or_else(|| Some(LastFetch::from_version(fetched.last()?.0))))
     }
 
-    pub(super) fn record_served(&self, event: &ObjectUuid, previous: Option<LastFetch>, served: LastFetch) {
+    pub(super) fn record_last_fetch(&self, event: &ObjectUuid, previous: Option<LastFetch>, served: LastFetch) {
         if previous == Some(served) {
             return;
         }
@@ -244,7 +250,7 @@ impl EventReader<'_> {
 
 impl MispEventService {
     /// An account's last pull of an event, and its last read of it from the feed.
-    pub(super) fn last_fetches_of_event(
+    pub(super) fn load_last_fetches_of_event(
         &self,
         account: &AccountId,
         event: &ObjectUuid,

@@ -55,18 +55,22 @@ async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it
     bench.unlist(2, false);
     let expected = [(uuid(1), "deleted".to_owned()), (uuid(2), "unlisted".to_owned())].into();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
-    let status = bench.connector.status().unwrap();
+    let status = bench.connector.load_status().unwrap();
     let command = format!("`cresset misp withdraw national {}`", uuid(1));
     assert!(status.events.len() == 1 && status.events[0].detail.contains(&command), "{:?}", status.events);
     assert!(bench.exchange(SyncDirection::Pull).await.is_empty());
 
-    assert!(bench.connector.withdraw(&uuid(2)).await.is_err() && bench.connector.withdraw("../x").await.is_err());
-    bench.alone.pass(5);
-    bench.connector.withdraw(&uuid(1)).await.unwrap();
-    assert!(!bench.out(1).contains("secret") && bench.out(2).contains("secret"));
-    assert!(bench.connector.withdraw(&uuid(1)).await.is_err());
     assert!(
-        bench.exchange(SyncDirection::Pull).await.is_empty() && bench.connector.status().unwrap().events.is_empty()
+        bench.connector.empty_and_withdraw_event(&uuid(2)).await.is_err()
+            && bench.connector.empty_and_withdraw_event("../x").await.is_err()
+    );
+    bench.alone.pass(5);
+    bench.connector.empty_and_withdraw_event(&uuid(1)).await.unwrap();
+    assert!(!bench.out(1).contains("secret") && bench.out(2).contains("secret"));
+    assert!(bench.connector.empty_and_withdraw_event(&uuid(1)).await.is_err());
+    assert!(
+        bench.exchange(SyncDirection::Pull).await.is_empty()
+            && bench.connector.load_status().unwrap().events.is_empty()
     );
 
     // Republishing the same version on the server changes nothing.
@@ -106,7 +110,7 @@ async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being
     [2, 3, 4].into_iter().for_each(|number| bench.unlist(number, true));
     assert!(bench.exchange(SyncDirection::Pull).await.values().eq(["deleted"; 3]));
     assert_eq!([2, 3, 4].map(is_live), [true; 3]);
-    assert!(bench.connector.status().unwrap().events[0].detail.contains("check the API key"));
+    assert!(bench.connector.load_status().unwrap().events[0].detail.contains("check the API key"));
 }
 
 /// An event that was shared by mistake is relabelled TLP:RED.
@@ -117,9 +121,11 @@ async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     bench.list(1, 1_790_000_009, &with_attribute(1).to_string().replace("tlp:green", "tlp:red"));
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "refused".to_owned())].into());
-    assert!(bench.connector.status().unwrap().events[0].detail.contains("told to stop serving the previous version"));
+    assert!(
+        bench.connector.load_status().unwrap().events[0].detail.contains("told to stop serving the previous version")
+    );
     bench.alone.pass(5);
-    let answer = bench.connector.withdraw(&uuid(1)).await.unwrap();
+    let answer = bench.connector.empty_and_withdraw_event(&uuid(1)).await.unwrap();
     assert!(answer.objects[0].earlier.iter().all(|version| version.notified), "{answer:?}");
     assert!(!bench.out(1).contains("secret"));
 }

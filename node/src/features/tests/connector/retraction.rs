@@ -149,7 +149,7 @@ async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
     bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green", "tlp:red"])).await;
     bench.content().refuses = Some(StatusCode::FORBIDDEN);
     assert_eq!(bench.push().await, "still-there");
-    let status = bench.connector.status().unwrap();
+    let status = bench.connector.load_status().unwrap();
     assert!(status.events[0].detail.contains("delete it on the server"), "{:?}", status.events);
 
     // The server now acknowledges edits but ignores them. The edit is not resent on every sync.
@@ -159,14 +159,14 @@ async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
         assert_eq!(bench.push().await, "still-there");
     }
     assert!((2..=8).contains(&bench.content().edits), "{}", bench.content().edits);
-    assert!(bench.connector.status().unwrap().events[0].detail.starts_with("1 element"));
+    assert!(bench.connector.load_status().unwrap().events[0].detail.starts_with("1 element"));
     // An administrator deletes the attribute on the server, and fixes the server.
     bench.content().keeps_all = false;
     let mut held = bench.held();
     held["Event"]["Attribute"][1]["deleted"] = json!("1");
     bench.content().events.insert(uuid(1), held.to_string());
     assert_eq!(bench.push().await, "given");
-    assert!(bench.connector.status().unwrap().events.is_empty());
+    assert!(bench.connector.load_status().unwrap().events.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -29,7 +29,7 @@ async fn dropped_labels_are_reported_and_given_again_on_command() {
     );
     bench.publish(&with_attribute(&uuid(0x50))).await;
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "incomplete".to_owned())].into());
-    let status = bench.connector.status().unwrap();
+    let status = bench.connector.load_status().unwrap();
     assert!(status.events[0].detail.contains("dropped the tag `tlp:green`"), "{:?}", status.events);
     assert!(bench.connector.sync_without_retries(SyncDirection::Push).await.events.is_empty());
 
@@ -48,7 +48,7 @@ async fn a_version_that_the_server_accepts_and_ignores_is_not_given() {
     next["Event"]["timestamp"] = json!("1790000009");
     bench.publish(&next).await;
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "incomplete".to_owned())].into());
-    assert!(bench.connector.status().unwrap().events[0].detail.contains("did not store 2 element"));
+    assert!(bench.connector.load_status().unwrap().events[0].detail.contains("did not store 2 element"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -190,7 +190,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
     let store = &bench.alone.node.services.store;
     let known = ContributionQueue::new(GatewayStorage::new(store.clone()).contribution_queue())
-        .entries_for_event(&uuid)
+        .list_entries_for_event(&uuid)
         .unwrap()
         .remove(0);
     assert_eq!(
@@ -272,7 +272,7 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
 impl Bench {
     /// The draft's entries in the contribution queue.
     fn known(&self) -> Vec<ContributionEntry> {
-        self.alone.node.contributions.queue.entries_for_event(&uuid_of(DRAFT)).unwrap()
+        self.alone.node.contributions.queue.list_entries_for_event(&uuid_of(DRAFT)).unwrap()
     }
 
     /// Titles of the published versions.

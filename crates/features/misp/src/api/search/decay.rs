@@ -36,12 +36,12 @@ impl DecayOptions {
             threshold: f64::from(RECOMMENDED_MIN_SCORE),
         };
 
-        if let Some(overrides) = non_empty_parameter(params, "modelOverrides") {
+        if let Some(overrides) = get_non_empty_parameter(params, "modelOverrides") {
             options.apply_overrides(overrides).ok_or_else(invalid_override_error)?;
         }
 
         // `score` takes precedence over a threshold in the overrides.
-        if let Some(value) = non_empty_parameter(params, "score") {
+        if let Some(value) = get_non_empty_parameter(params, "score") {
             options.threshold = parse_score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
         }
         Ok(options)
@@ -92,7 +92,7 @@ impl DecayOptions {
 
 /// Refuses a search that names a model other than the only one.
 fn check_model_ids(params: &Fields) -> Result<(), CriteriaError> {
-    let models = non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
+    let models = get_non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
     if models.iter().all(|model| parse_number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
         return Ok(());
     }
@@ -100,7 +100,7 @@ fn check_model_ids(params: &Fields) -> Result<(), CriteriaError> {
 }
 
 /// A parameter, unless it has one of the values that clients send for "none".
-fn non_empty_parameter<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
+fn get_non_empty_parameter<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
     params.get(name).filter(|value| match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),

@@ -34,9 +34,9 @@ impl<'a> DetectionResultFilter<'a> {
             return Ok(None);
         }
         let detector = if form.decay.is_shown {
-            reader.indicator_assessor()?.with_scores()
+            reader.create_indicator_assessor()?.with_scores()
         } else {
-            reader.indicator_assessor()?
+            reader.create_indicator_assessor()?
         };
         Ok(Some(Self { reader, detector, criteria, options: form, feeds_detection }))
     }
@@ -47,8 +47,8 @@ impl<'a> DetectionResultFilter<'a> {
         Ok(())
     }
 
-    /// Like `apply`, but clones the portion only if it changes.
-    pub(super) fn apply_copy_on_write<'e>(
+    /// Like [`Self::filter_and_score`], but clones the portion only if it changes.
+    pub(super) fn filter_and_score_cow<'e>(
         &self,
         mut portion: Cow<'e, ServedEvent>,
     ) -> Result<Cow<'e, ServedEvent>, StoreError> {
@@ -59,7 +59,7 @@ impl<'a> DetectionResultFilter<'a> {
         Ok(portion)
     }
 
-    /// Like `apply`, for attributes that were read without rendering their event.
+    /// Removes the excluded indicators, for attributes that were read without rendering their event.
     pub(super) fn retain(&self, handle: &ObjectHandle, found: &mut Vec<Indicator>) -> Result<(), StoreError> {
         let mut decisions = self.detector.assess_indicators(Some(handle), found)?.into_iter();
         found.retain(|_| decisions.next().is_some_and(|decision| !self.is_excluded(&decision)));
@@ -93,7 +93,7 @@ impl<'a> DetectionResultFilter<'a> {
         if indicators.is_empty() {
             return Ok(HashMap::new());
         }
-        let handle = self.reader.visible_handle(portion.uuid())?;
+        let handle = self.reader.find_visible_handle(portion.uuid())?;
         Ok(uuids.into_iter().zip(self.detector.assess_indicators(handle.as_ref(), &indicators)?).collect())
     }
 

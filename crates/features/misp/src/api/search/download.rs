@@ -22,10 +22,11 @@ fn parse_download_parameters(params: MispParams, positions: &str, format: &str) 
 #[utoipa::path(
     method(get, post),
     path = "/attributes/text/download",
+    operation_id = "text",
     tag = "Search",
     responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn text(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+pub(crate) async fn download_block_list(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let mut fields = parse_download_parameters(
         params,
         "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished",
@@ -39,10 +40,11 @@ pub(crate) async fn text(api: Api, caller: Caller, params: MispParams) -> Result
 #[utoipa::path(
     method(get, post),
     path = "/events/csv/download",
+    operation_id = "csv",
     tag = "Search",
     responses((status = 200, description = "One attribute in each row.", content((String = "text/csv"))))
 )]
-pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+pub(crate) async fn download_csv(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions =
         "eventid ignore tags category type includeContext from to last headerless enforceWarninglist value timestamp";
     let mut fields = parse_download_parameters(params, positions, "csv")?;
@@ -56,10 +58,11 @@ pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<
 #[utoipa::path(
     method(get, post),
     path = "/events/nids/suricata/download",
+    operation_id = "rules",
     tag = "Search",
     responses((status = 200, description = "One rule on each line.", content((String = "text/plain"))))
 )]
-pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+pub(crate) async fn download_suricata_rules(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
     stream_search_results(
         api,
@@ -74,10 +77,11 @@ pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Resul
 #[utoipa::path(
     method(get, post),
     path = "/events/stix2/download",
+    operation_id = "stix",
     tag = "Search",
     responses((status = 200, description = "A STIX bundle.", body = serde_json::Value))
 )]
-pub(crate) async fn stix(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+pub(crate) async fn download_stix_bundle(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let fields = parse_download_parameters(params, "eventid withAttachments tags from to last", "stix2")?;
     stream_search_results(api, caller, fields, RestSearchScope::Events).await
 }

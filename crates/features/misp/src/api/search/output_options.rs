@@ -144,7 +144,7 @@ impl SearchOutputOptions {
     /// Builds the HTTP headers that MISP sends with search results. `count` is the number of results, and `skipped`
     /// that of matches which the format cannot express. `is_emptied_by_pap` tells the client that there were
     /// matches, but that their usage restrictions (PAP labels) forbid blocking them.
-    pub(super) fn response_headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
+    pub(super) fn build_response_headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
             ReturnFormat::Json | ReturnFormat::Stix => ("application/json; charset=UTF-8", "json"),
             ReturnFormat::Csv => ("text/csv; charset=UTF-8", "csv"),

@@ -57,7 +57,7 @@ impl RestSearchPage {
     }
 
     /// Counts the next result. If it falls on the page, the caller must append it.
-    pub(super) fn count_next_result(&mut self) -> PagePosition {
+    pub(super) fn begin_next_result(&mut self) -> PagePosition {
         if self.count_before_page < self.page.skipped() {
             self.count_before_page += 1;
             return PagePosition::Before;
@@ -104,14 +104,14 @@ impl RestSearchPage {
     }
 
     fn append(&mut self, text: &str) -> bool {
-        let position = self.count_next_result();
+        let position = self.begin_next_result();
         if position == PagePosition::On {
             self.text.extend_from_slice(text.as_bytes());
         }
         position != PagePosition::After && self.text.len() <= RESPONSE_BYTES_MAX
     }
 
-    pub(super) fn finish_sorting(&mut self) {
+    pub(super) fn append_sorted_results(&mut self) {
         for text in self.sorted.take().into_iter().flat_map(|sorted| sorted.results.into_values()) {
             self.append(&text);
         }

@@ -1,0 +1,271 @@
+//! Downloads one event from a MISP server or feed, checks who owns it, and publishes it.
+
+use std::ops::ControlFlow;
+
+use cresset_gateway::outbound::OutboundError;
+use cresset_hub::catalog::ownership::derive_source_organisation_id;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::{KnownVersion, PublishError};
+use cresset_hub::withdrawal::Class;
+use cresset_interop::convert::is_converted_copy;
+use cresset_interop::misp::server::{Contribution, Creator, Revision, forget_deleted};
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+
+use super::source::PullSource;
+use super::{
+    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, clusters, missing,
+};
+use crate::api::{format_withholding_reasons, recipient_countries};
+use crate::contributions::ownership_claim;
+use crate::organisations::host_organisation;
+
+pub(super) type OutcomeWithReason = (SyncOutcome, String);
+
+/// Downloads one queued event from a MISP server or feed, checks it, and shares it with the other hubs. `waiting`
+/// is its entry in the queue. `Ok` has the outcome and its reason, even if the event turns out to be unusable.
+/// `Err` is a fault at the server or this hub, after which the event is retried in the next run.
+pub(super) async fn download_and_publish_event(
+    connector: &MispConnector,
+    source: &PullSource,
+    state: &mut SyncState,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
+    // No download is needed if we have this version already, or somebody else owns the event.
+    if let Some(resolution) = migrate_owner_and_decide_skip(connector, event, waiting)? {
+        return Ok(resolution);
+    }
+
+    let document = match download_event(connector, source, event).await? {
+        ControlFlow::Continue(document) => document,
+        ControlFlow::Break(outcome) => return Ok(outcome),
+    };
+
+    // Parsing shares a limit with clients' uploads. Take the permit only after the download, so that a slow server
+    // cannot keep clients from writing.
+    let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
+    let contribution = match parse_event(connector, *event, document).await? {
+        Ok(contribution) => contribution,
+        Err(error) if error.is_transient() => return Err(ConnectorError::Paused(error.to_string())),
+        Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
+    };
+
+    // The download must be the event that the index promised.
+    if contribution.uuid != *event {
+        return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
+    }
+    if !contribution.is_published && connector.config.kind == MispSourceKind::Server {
+        return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
+    }
+
+    // Record this source as the event's owner, and publish it.
+    claim_and_publish(connector, state, event, contribution, waiting).await
+}
+
+/// Locks a downloaded event, records the server as its owner, and publishes it.
+async fn claim_and_publish(
+    connector: &MispConnector,
+    state: &mut SyncState,
+    event: &ObjectUuid,
+    contribution: Contribution,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
+    let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
+    // An account may have submitted it during the download.
+    if let Some(resolution) = migrate_owner_and_decide_skip(connector, event, waiting)? {
+        return Ok(resolution);
+    }
+
+    // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
+    state.record_outcomes(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
+    let claim = ownership_claim(*event, derive_owner_organisation(connector), Some(contribution.version));
+    connector.publisher.claim_object(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
+
+    publish_event(connector, contribution, waiting).await
+}
+
+/// Downloads an event from a MISP server or feed, with its custom clusters (descriptions of threat actors and the
+/// like). Returns `Continue` with the JSON, or `Break` with the reason why there is nothing to publish. An `Err`,
+/// such as a network failure, leaves the event to be retried.
+async fn download_event(
+    connector: &MispConnector,
+    source: &PullSource,
+    event: &ObjectUuid,
+) -> Result<ControlFlow<OutcomeWithReason, Vec<u8>>> {
+    let skip = |outcome, reason: &str| Ok(ControlFlow::Break((outcome, reason.to_owned())));
+
+    let document = match source.fetch_event(event).await {
+        Ok(Some(document)) => document,
+        Ok(None) => return skip(SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it"),
+        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
+            return skip(SyncOutcome::TooLarge, &error.to_string());
+        }
+        Err(error) => return Err(error),
+    };
+
+    // The event is a hub's own MISP rendering of, say, a STIX bundle. Publishing it would duplicate the original.
+    if is_converted_copy(event, &document) {
+        return skip(SyncOutcome::NotOurs, "a hub converted this event from an object of another format");
+    }
+
+    // A server's event only names its custom clusters in tags, so fetch them separately.
+    let document = match source {
+        PullSource::Server(server) => {
+            clusters::fetch_and_attach(server, document, &host_organisation(&connector.hub)).await?
+        }
+        PullSource::Feed(_) => document,
+    };
+    Ok(ControlFlow::Continue(document))
+}
+
+/// Normalises and parses an event on a blocking thread. The outer error means that the thread has failed.
+async fn parse_event(
+    connector: &MispConnector,
+    event: ObjectUuid,
+    document: Vec<u8>,
+) -> Result<Result<Contribution, PublishError>> {
+    let default_creator = host_organisation(&connector.hub);
+    let now = connector.hub.now();
+    let publisher = connector.publisher.clone();
+
+    let parse = move || {
+        let document = publisher.normalise(document)?;
+        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
+        let document = forget_deleted(document).map_err(PublishError::Parse)?;
+        Contribution::read(document, Creator::IfUnnamed(&default_creator), event, now).map_err(PublishError::Parse)
+    };
+    cresset_tasks::spawn_blocking(parse).await.map_err(|_| ConnectorError::Stopped)
+}
+
+/// Publishes a pulled event, which the caller has locked and claimed for the server.
+async fn publish_event(
+    connector: &MispConnector,
+    contribution: Contribution,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
+    let event = contribution.uuid;
+    let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
+
+    // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
+    let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
+    let (outcome, mut detail) = match &published {
+        Ok(report) => outcome_from_report(report),
+        Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
+        Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
+    };
+
+    // Other hubs may still have an earlier version, which the operator needs to know.
+    if outcome == SyncOutcome::Refused && waiting.is_theirs {
+        let object = published.as_ref().ok().and_then(|report| report.objects.first());
+        let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
+        detail = missing::describe_earlier_versions(connector, &event, earlier, &detail);
+    }
+    Ok((outcome, detail))
+}
+
+/// Returns an event's document. If it returns after a withdrawal, it gets a later version than the one MISP reuses.
+fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, waiting: &SyncEntry) -> Result<Vec<u8>> {
+    match compute_min_republish_version(connector, &event.uuid, waiting)? {
+        Some(version) if version > event.version => {
+            let mut revision = Revision::default();
+            revision.set_version(version);
+            revision.apply(&event.document).map_err(|_| ConnectorError::Unreadable("events/view"))
+        }
+        _ => Ok(event.document),
+    }
+}
+
+/// Returns the outcome of pulling a MISP event if it is clear without a download: somebody else owns the event, or
+/// the hub has this version already. Only an event's owner, who first published it, may update it. Returns `None`
+/// if the event must be fetched. `waiting` is its queue entry, with the version that the server lists.
+pub(super) fn migrate_owner_and_decide_skip(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<Option<OutcomeWithReason>> {
+    // The claim pairs the event with the organisation that stands for this server.
+    let claim =
+        ownership_claim(connector.events.resolve_stored_uuid(event)?, derive_owner_organisation(connector), None);
+    if waiting.is_theirs {
+        // We have published it for this server before. Releases up to 0.2.0 noted that only in the connector's
+        // state, so record the ownership at the hub too.
+        connector.publisher.assign_to_organisation(&claim.object, &claim.organisation)?;
+    }
+
+    // An event that another hub has published belongs to that hub.
+    let versions = connector.publisher.known_versions(&claim.object)?;
+    if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
+        return Ok(Some((SyncOutcome::NotOurs, describe_owning_hub(connector, &foreign.origin()))));
+    }
+
+    // The server has republished an event that this connector withdrew, so it must be fetched.
+    if compute_min_republish_version(connector, event, waiting)?.is_some() {
+        return Ok(None);
+    }
+
+    if let Some(newest) = versions.last()
+        && can_skip_listed_version(connector, newest, waiting)?
+    {
+        return Ok(Some((SyncOutcome::Unchanged, String::new())));
+    }
+
+    // Within this hub, too, one source must not overwrite another's event.
+    if connector.events.contributions.is_owned_by_others(&claim.object, &claim.organisation)? {
+        return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
+    }
+    Ok(None)
+}
+
+/// Tells the operator which other hub shares an event.
+fn describe_owning_hub(connector: &MispConnector, hub: &HubId) -> String {
+    let snapshot = connector.hub.membership();
+    let owner = snapshot.roster.hub(hub).map(|hub| hub.country.to_string()).unwrap_or_default();
+    format!("the hub of {owner} shares this event")
+}
+
+/// Whether this hub's `newest` version makes it needless to fetch the one that is `waiting`.
+fn can_skip_listed_version(connector: &MispConnector, newest: &KnownVersion, waiting: &SyncEntry) -> Result<bool> {
+    if newest.version().0 != waiting.version {
+        return Ok(newest.version().0 > waiting.version);
+    }
+
+    // If policy kept this version from all other hubs, try again: the policy may have changed since.
+    let should_retry = waiting.is_theirs && connector.publisher.was_kept_local(newest)?;
+    Ok(!should_retry)
+}
+
+/// The owner of the events that a connector publishes.
+pub(super) fn derive_owner_organisation(connector: &MispConnector) -> ObjectUuid {
+    derive_source_organisation_id(&format!("misp/{}", connector.config.id))
+}
+
+/// The lowest version for republishing an event that the connector withdrew. MISP reuses the old timestamp, and the next number
+/// belongs to the tombstone. `None` if the event was not withdrawn, or an operator has since chosen a stricter withdrawal class.
+fn compute_min_republish_version(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<Option<ObjectVersion>> {
+    if !waiting.may_return || connector.events.withdrawals.latest_withdrawal_class(event)? != Some(Class::Error) {
+        return Ok(None);
+    }
+    let newest = connector.publisher.known_versions(event)?.pop();
+    Ok(newest.map(|newest| ObjectVersion(newest.version().0.saturating_add(2))))
+}
+
+/// Converts a publish result to an outcome, with the recipients or the reason for having none.
+fn outcome_from_report(report: &PublishResponse) -> OutcomeWithReason {
+    let Some(object) = report.objects.first() else { return (SyncOutcome::Refused, "it is empty".to_owned()) };
+    if let Some(reason) = &object.refused {
+        return (SyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
+    }
+    let recipients = recipient_countries(object);
+    if recipients.is_empty() {
+        return (SyncOutcome::Refused, format_withholding_reasons(object));
+    }
+    let outcome = if report.hold.is_some() { SyncOutcome::OnHold } else { SyncOutcome::Published };
+    (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))
+}
