@@ -69,31 +69,42 @@ pub fn located_indicators<'v>(
     schema: &'v dyn Schema,
     view: &'v VerifiedView,
 ) -> impl Iterator<Item = (usize, Option<usize>, Indicator)> + 'v {
-    let media_type = view.share().media_type.as_str();
-    let is_misp = media_type == MISP_MEDIA_TYPE;
-    let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
+    let mut enclosing = EnclosingUnits { media_type: view.share().media_type.as_str(), by_element: HashMap::new() };
 
-    // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
-    let mut enclosing = HashMap::<PathStep, (usize, IndicatorTimes)>::new();
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
-        // A unit without an indicator may still supply times, so it is only dropped on return, by `indicator?`.
-        let indicator = read_unit_indicator(schema, view, &unit);
-        let place = if is_misp || is_intelmq { find_enclosing_element(&unit) } else { None };
-        let Some(place) = place else { return Some((number, None, indicator?)) };
+        // A unit without an indicator may still supply times to later ones.
+        let parent = enclosing.record_or_find_parent(number, &unit);
+        let indicator = read_unit_indicator(schema, view, &unit)?;
 
-        // This unit is the object or event itself. Remember its times for the values that follow.
-        let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
-        if is_enclosing {
-            enclosing.insert(place.clone(), (number, IndicatorTimes::from_unit(&unit)));
-            return Some((number, None, indicator?));
-        }
-
-        // This unit lies inside one. Fill in the times that it lacks, if the enclosing unit was seen.
-        match enclosing.get(place) {
-            Some(&(parent, times)) => Some((number, Some(parent), times.fill_missing_times(indicator?))),
-            None => Some((number, None, indicator?)),
-        }
+        Some(match parent {
+            Some((parent, times)) => (number, Some(parent), times.fill_missing_times(indicator)),
+            None => (number, None, indicator),
+        })
     })
+}
+
+/// The MISP objects or IntelMQ events seen so far. The unit of each comes before those of its values.
+struct EnclosingUnits<'v> {
+    media_type: &'v str,
+    by_element: HashMap<PathStep, (usize, IndicatorTimes)>,
+}
+
+impl EnclosingUnits<'_> {
+    /// Records a unit that is an object or event. For a unit inside one, returns the index and times of that one.
+    fn record_or_find_parent(&mut self, number: usize, unit: &Unit) -> Option<(usize, IndicatorTimes)> {
+        let is_enclosing = match self.media_type {
+            MISP_MEDIA_TYPE => unit.kind == UnitKind::Object,
+            INTELMQ_MEDIA_TYPE => unit.uuid.is_some(),
+            _ => return None,
+        };
+
+        let element = find_enclosing_element(unit)?;
+        if is_enclosing {
+            self.by_element.insert(element.clone(), (number, IndicatorTimes::from_unit(unit)));
+            return None;
+        }
+        self.by_element.get(element).copied()
+    }
 }
 
 /// The MISP object or IntelMQ event that a unit is, or is in.

@@ -133,23 +133,32 @@ pub fn batch(uuid: ObjectUuid, created_at: UnixSeconds, exercise: bool, sighting
     let empty = HandlingRules { exercise, ..unrestricted_handling_rules() };
     let marking = Marking::stated(empty).expect("a marking without lists or texts is within the limits");
 
-    let key = |name: &str| PathStep::Key(name.into());
-    let text = |path: Vec<PathStep>, text: String| Attribute { path, value: format!("\"{text}\"") };
-    let attributes =
-        vec![text(vec![key("uuid")], uuid.hyphenated()), text(vec![key("timestamp")], created_at.0.to_string())];
+    let attributes = vec![
+        build_quoted_attribute(vec![PathStep::Key("uuid".into())], &uuid.hyphenated()),
+        build_quoted_attribute(vec![PathStep::Key("timestamp".into())], &created_at.0.to_string()),
+    ];
     let container = Unit { uuid: Some(uuid), attributes, ..new_unit(UnitKind::Container, "sightings", &marking) };
 
-    let unit = |MarkedSighting { sighting, is_passed_on, marking }: &MarkedSighting| {
-        let field =
-            |(name, value): (&str, String)| text(vec![key(LIST), PathStep::Uuid(sighting.uuid.0), key(name)], value);
-        let passed_on = is_passed_on.then(|| (PASSED_ON, "1".to_owned()));
-        let attributes = encode_fields(sighting).into_iter().chain(passed_on).map(field).collect();
-        Unit { uuid: Some(sighting.uuid), attributes, ..new_unit(UnitKind::Other, "sighting", marking) }
-    };
-
-    let units: Units = std::iter::once(container).chain(sightings.iter().map(unit)).collect();
+    let units: Units = std::iter::once(container).chain(sightings.iter().map(build_sighting_unit)).collect();
     let native = serialise_units(&units).unwrap_or_default();
     new_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(created_at.0), marking, units, &native)
+}
+
+fn build_sighting_unit(marked: &MarkedSighting) -> Unit {
+    let MarkedSighting { sighting, is_passed_on, marking } = marked;
+    let passed_on = is_passed_on.then(|| (PASSED_ON, "1".to_owned()));
+
+    let mut attributes = Vec::new();
+    for (name, value) in encode_fields(sighting).into_iter().chain(passed_on) {
+        let path = vec![PathStep::Key(LIST.into()), PathStep::Uuid(sighting.uuid.0), PathStep::Key(name.into())];
+        attributes.push(build_quoted_attribute(path, &value));
+    }
+    Unit { uuid: Some(sighting.uuid), attributes, ..new_unit(UnitKind::Other, "sighting", marking) }
+}
+
+/// `text` must not need JSON escapes.
+fn build_quoted_attribute(path: Vec<PathStep>, text: &str) -> Attribute {
+    Attribute { path, value: format!("\"{text}\"") }
 }
 
 /// Makes a batch without sightings, whose container has a title and these further text fields. Hubs that do not know them ignore them.

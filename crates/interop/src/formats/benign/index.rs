@@ -66,6 +66,23 @@ pub(super) struct NameMatches<'a> {
 }
 
 impl<'a> NameMatches<'a> {
+    /// Chooses the best reason: an entry for the name itself, then one for a parent, then one for a subdomain.
+    pub(super) fn choose_reason(&self, public_suffix_len: usize) -> Option<BenignReason> {
+        if let Some((scope, category)) = self.exact
+            && scope > GuardScope::Parent
+        {
+            return Some(BenignReason::from_equal_entry(category.clone()));
+        }
+
+        // A site does not protect its tenants, whose names lie below a public suffix or shared hosting.
+        let site = self.site.filter(|(site, _)| site.len() > public_suffix_len.max(self.shared_len));
+        if let Some((parent, category)) = self.parent.or(site) {
+            return Some(BenignReason::from_enclosing_entry(category, parent));
+        }
+
+        self.exact.map(|(_, category)| BenignReason::from_contained_entry(category))
+    }
+
     /// Records an entry for the name itself. One in its own right replaces one that is only the parent of another.
     fn record_exact(&mut self, entry: &GuardedName, category: &'a BenignCategory) {
         if self.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope) {

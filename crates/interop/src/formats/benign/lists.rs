@@ -61,6 +61,19 @@ impl ListedValueKind {
         let mut parts = list.types.iter().flat_map(|name| name.split('|'));
         list.types.is_empty() || parts.any(|part| prefixes.iter().any(|prefix| part.starts_with(prefix)))
     }
+
+    /// Selects the lists whose entries of this kind are not in the index, and so must be searched directly.
+    fn select_unindexed_lists(self, lists: &WarningLists) -> Vec<Arc<WarningList>> {
+        lists.shared().iter().filter(|list| self.needs_direct_search(list)).cloned().collect()
+    }
+
+    fn needs_direct_search(self, list: &WarningList) -> bool {
+        match list.kind {
+            ListKind::Substring | ListKind::Regex => self.is_covered_by(list),
+            ListKind::String => !matches!(self, Self::Network | Self::Name) && self.is_covered_by(list),
+            ListKind::Hostname | ListKind::Cidr => false,
+        }
+    }
 }
 
 impl IndexedLists {
@@ -74,16 +87,7 @@ impl IndexedLists {
             digest.update(list.digest());
         }
 
-        let unindexed = ListedValueKind::ALL.map(|kind| {
-            let needs_direct_search = |list: &&Arc<WarningList>| match list.kind {
-                ListKind::Substring | ListKind::Regex => kind.is_covered_by(list),
-                ListKind::String => {
-                    !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_covered_by(list)
-                }
-                ListKind::Hostname | ListKind::Cidr => false,
-            };
-            lists.shared().iter().filter(needs_direct_search).cloned().collect::<Vec<_>>()
-        });
+        let unindexed = ListedValueKind::ALL.map(|kind| kind.select_unindexed_lists(&lists));
 
         Self { lists, index: index.sort_and_prune_networks(), unindexed, digest: digest.finalize().into() }
     }

@@ -244,21 +244,14 @@ impl Guard {
         if suffix_len >= name.len() {
             return Some(BenignReason::from_equal_entry(BenignCategory::PublicSuffix));
         }
-        let NameMatches { exact, parent, site, shared_len, .. } = self.find_name_matches(name);
 
-        // A site does not protect its tenants, whose names lie below a public suffix or shared hosting.
-        let site = site.filter(|(site, _)| site.len() > suffix_len.max(shared_len));
-        match (exact, parent.or(site)) {
-            (Some((scope, category)), _) if scope > GuardScope::Parent => {
-                Some(BenignReason::from_equal_entry(category.clone()))
-            }
-            (_, Some((parent, category))) => Some(BenignReason::from_enclosing_entry(category, parent)),
-            (Some((_, category)), None) => Some(BenignReason::from_contained_entry(category)),
-            (None, None) => {
-                let suffix = name.strip_prefix("www.").filter(|rest| rest.len() == suffix_len && rest.contains('.'))?;
-                Some(BenignReason::from_enclosing_entry(&BenignCategory::PublicSuffix, suffix))
-            }
+        if let Some(reason) = self.find_name_matches(name).choose_reason(suffix_len) {
+            return Some(reason);
         }
+
+        // The `www` of a public suffix such as `co.uk` is the site of that suffix itself.
+        let suffix = name.strip_prefix("www.").filter(|rest| rest.len() == suffix_len && rest.contains('.'))?;
+        Some(BenignReason::from_enclosing_entry(&BenignCategory::PublicSuffix, suffix))
     }
 
     /// Protects mailboxes only at the consortium's and the operator's domains, since anybody can have one at `gmail.com`.

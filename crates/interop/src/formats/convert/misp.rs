@@ -1,6 +1,6 @@
 //! The indicators of any object as a MISP event.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -13,17 +13,16 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::for_server::{derive_element_uuid, origin_tag};
+use super::tags::DescriptiveTags;
 use super::texts::ReportTexts;
 use crate::formats::format::{Loss, RebuildError, new_object, new_unit};
 use crate::formats::indicator::{self, Indicator, derived_uuid};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
-use crate::values::labelling::{Label, condition_tags, escape_for_display};
+use crate::values::labelling::{condition_tags, escape_for_display};
 use crate::values::timestamps::in_seconds;
 
-/// Maximum number of tags that values inherit from their element.
-const TAGS_MAX: usize = 32;
 /// Maximum number of types named in a loss report.
 const TYPES_MAX: usize = 64;
 
@@ -285,28 +284,38 @@ pub(super) fn strictest_marking(units: &Units) -> Marking {
 
 /// The container, the title and the creator, each under the marking that it had.
 fn build_header_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, format: &str) -> Units {
-    let find = |role| {
-        let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
-        candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
-    };
-
     let uuid = view.share().uuid;
     let event = [key_step("Event")];
     let fields = [("uuid", uuid.hyphenated().into()), ("analysis", "2".into())];
     let mut units =
         vec![Unit { uuid: Some(uuid), ..build_unit(UnitKind::Container, "event", container, &event, fields) }];
 
-    let untitled = || (format!("Indicators ({format})"), container.clone());
-    let (title, marking) = find(FieldRoles::TITLE).unwrap_or_else(untitled);
+    let (title, marking) = find_header_text(schema, view, FieldRoles::TITLE)
+        .unwrap_or_else(|| (format!("Indicators ({format})"), container.clone()));
     units.push(build_unit(UnitKind::Other, "info", &marking, &event, [("info", title.into())]));
 
-    if let Some((name, mut marking)) = find(FieldRoles::CREATOR_NAME) {
-        let id = find(FieldRoles::CREATOR_ID).filter(|(id, _)| ObjectUuid::parse_hyphenated(id).is_ok());
-        marking = id.iter().fold(marking, |all, (_, marking)| all.merge(marking));
-        let fields = [("name", name.into())].into_iter().chain(id.map(|(id, _)| ("uuid", id.into())));
-        units.push(build_unit(UnitKind::Other, "Orgc", &marking, &[key_step("Event"), key_step("Orgc")], fields));
-    }
+    units.extend(build_creator_unit(schema, view));
     units.into()
+}
+
+/// Builds the event's `Orgc`, if the source names its creator. Its marking covers both the name and the UUID.
+fn build_creator_unit(schema: &dyn Schema, view: &VerifiedView) -> Option<Unit> {
+    let (name, mut marking) = find_header_text(schema, view, FieldRoles::CREATOR_NAME)?;
+    let mut fields = vec![("name", Value::from(name))];
+
+    if let Some((id, id_marking)) = find_header_text(schema, view, FieldRoles::CREATOR_ID)
+        && ObjectUuid::parse_hyphenated(&id).is_ok()
+    {
+        marking = marking.merge(&id_marking);
+        fields.push(("uuid", id.into()));
+    }
+    Some(build_unit(UnitKind::Other, "Orgc", &marking, &[key_step("Event"), key_step("Orgc")], fields))
+}
+
+/// Finds the first text with a role among the source's general fields, with the marking of its unit.
+fn find_header_text(schema: &dyn Schema, view: &VerifiedView, role: FieldRoles) -> Option<(String, Marking)> {
+    let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
+    candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
 }
 
 /// Converts an indicator to a MISP attribute. The result is a unit: the attribute's fields, placed at `path` in the
@@ -377,42 +386,6 @@ fn member_path(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
 
 fn key_step(name: &str) -> PathStep {
     PathStep::Key(name.into())
-}
-
-/// Descriptive tags. Handling tags are left out, because markings carry that information.
-#[derive(Default)]
-struct DescriptiveTags {
-    of_object: BTreeMap<String, Marking>,
-    /// Keyed by the path of the outermost list element that contains the tag.
-    of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
-}
-
-impl DescriptiveTags {
-    fn from_view(schema: &dyn Schema, view: &VerifiedView) -> Self {
-        let mut tags = Self::default();
-        for unit in view.units().of_kind(UnitKind::Tag) {
-            let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
-            let known = match outermost_element_path(&unit) {
-                Some(element) if !is_of_object => tags.of_elements.entry(element.to_vec()).or_default(),
-                _ => &mut tags.of_object,
-            };
-            for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::from_tag(name) == Label::Other) {
-                if is_of_object || known.len() < TAGS_MAX {
-                    known.entry(name.into_owned()).or_insert_with(|| unit.marking.clone());
-                }
-            }
-        }
-        tags
-    }
-
-    fn find_for_unit(&self, unit: &Unit) -> impl Iterator<Item = (&String, &Marking)> + use<'_> {
-        outermost_element_path(unit).and_then(|element| self.of_elements.get(element)).into_iter().flatten()
-    }
-}
-
-fn outermost_element_path(unit: &Unit) -> Option<&[PathStep]> {
-    let path = &unit.attributes.first()?.path;
-    path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
 }
 
 #[derive(Default)]

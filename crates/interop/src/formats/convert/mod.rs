@@ -7,6 +7,7 @@
 mod for_server;
 mod misp;
 mod stix;
+mod tags;
 mod texts;
 
 pub use for_server::{is_converted_copy, is_converted_element};

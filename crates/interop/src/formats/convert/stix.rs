@@ -112,9 +112,7 @@ fn collect_tlp_definitions(object: &json::Value<'_>, marking: &Marking, definiti
 
 fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
     let markings = MarkingsByDefinition::from_view(&view);
-    let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
-    let published = UnixSeconds(in_seconds(view.share().version.0));
-    let portions = EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
+    let portions = split_into_portions(view)?;
 
     let mut converter = EventConverter::default();
     let mut objects = Vec::new();
@@ -130,6 +128,13 @@ fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjec
     let end = last_portion.map(|portion| converter.finish(&portion)).unwrap_or_default();
     objects.extend(end.results.iter().flatten().chain(&end.shared).map(to_stix_object));
     Ok(StixObjects { objects, losses })
+}
+
+/// Splits an event into portions that are converted one at a time, with a placeholder as its default creator.
+fn split_into_portions(view: VerifiedView) -> Result<EventPortions, RebuildError> {
+    let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
+    let published = UnixSeconds(in_seconds(view.share().version.0));
+    EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })
 }
 
 /// Recovers a converted object's full marking from its STIX marking references, which carry less information.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 use cresset_protocol::object::units::Units;
@@ -26,15 +26,10 @@ impl ReportTexts {
         let mut reports = Self::default();
         let mut bytes = 0;
 
-        let is_prose = |kind| matches!(kind, UnitKind::Object | UnitKind::Other);
-        for unit in units.iter().filter(|unit| is_prose(unit.kind) && schema.unit_role(unit) != UnitRole::Derived) {
+        for unit in units.iter().filter(|unit| may_have_report_text(schema, unit)) {
             let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
             for text in prose.filter(|text| !text.trim().is_empty()) {
-                let name = texts(schema, &unit, FieldRoles::NAME)
-                    .next()
-                    .map(|name| format!(": {}", escape_for_display(&name)));
-                let section =
-                    format!("## {}{}\n\n{text}\n\n", escape_for_display(&unit.type_name), name.unwrap_or_default());
+                let section = format_section(schema, &unit, &text);
                 if bytes + section.len() > TEXTS_BYTES_MAX {
                     reports.omitted += 1;
                     continue;
@@ -46,4 +41,14 @@ impl ReportTexts {
         }
         reports
     }
+}
+
+fn may_have_report_text(schema: &dyn Schema, unit: &Unit) -> bool {
+    matches!(unit.kind, UnitKind::Object | UnitKind::Other) && schema.unit_role(unit) != UnitRole::Derived
+}
+
+/// Formats a text as a Markdown section, headed by the type and name of its unit.
+fn format_section(schema: &dyn Schema, unit: &Unit, text: &str) -> String {
+    let name = texts(schema, unit, FieldRoles::NAME).next().map(|name| format!(": {}", escape_for_display(&name)));
+    format!("## {}{}\n\n{text}\n\n", escape_for_display(&unit.type_name), name.unwrap_or_default())
 }

@@ -172,19 +172,22 @@ impl<'b> LegacyText<'b> {
         let names = WINDOWS.into_iter().map(|(name, _)| name).chain(OTHERS.split_whitespace());
         let pages: Vec<CodePage> = names.filter_map(|name| name.parse().ok()).collect();
         self.0.iter().map(move |fragment| {
-            // Remove `TLP` and `PAP`: in a wrong code page, `TLP GRÜN` would look like a label with an unknown colour.
-            let read = |page: CodePage| {
-                ["TLP", "tlp", "PAP"].iter().fold(page.decode(fragment), |text, scheme| text.replace(scheme, ""))
-            };
-            let text = read(chosen);
-            let others = pages
-                .iter()
-                .map(|page| read(*page))
-                .filter(|other| *other != text && has_no_symbol_beside_letter(other));
-            let others = others.collect();
+            let text = decode_without_scheme_names(chosen, fragment);
+            let others = list_other_plausible_decodings(fragment, &pages, &text);
             (text, others)
         })
     }
+}
+
+/// Decodes a fragment in each code page, and keeps the plausible results that differ from `chosen`.
+fn list_other_plausible_decodings(fragment: &[u8], pages: &[CodePage], chosen: &str) -> BTreeSet<String> {
+    let decodings = pages.iter().map(|page| decode_without_scheme_names(*page, fragment));
+    decodings.filter(|text| text != chosen && has_no_symbol_beside_letter(text)).collect()
+}
+
+/// Leaves out `TLP` and `PAP`: in a wrong code page, `TLP GRÜN` would look like a label with an unknown colour.
+fn decode_without_scheme_names(page: CodePage, fragment: &[u8]) -> String {
+    ["TLP", "tlp", "PAP"].iter().fold(page.decode(fragment), |text, scheme| text.replace(scheme, ""))
 }
 
 /// Lists the guesses that yield a European alphabet, or else the Windows code pages that do, or else fallbacks.

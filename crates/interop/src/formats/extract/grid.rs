@@ -47,6 +47,21 @@ impl Table {
             self.row.push(Cell { text: above.text.clone(), rows_below: above.rows_below - 1 });
         }
     }
+
+    /// Whether the current row has several non-empty cells, none of which holds a nested table's columns.
+    fn row_has_columns(&self) -> bool {
+        let filled: Vec<&str> = self.row.iter().map(|cell| cell.text.trim()).filter(|text| !text.is_empty()).collect();
+        filled.len() > 1 && !filled.iter().any(|text| text.contains('\t'))
+    }
+
+    /// Joins the cells of the current row with tabs, or with line breaks if the table is only a layout frame.
+    fn format_row(&self) -> String {
+        if self.has_columns {
+            self.row.iter().map(|cell| to_tsv_cell(&cell.text)).collect::<Vec<_>>().join("\t")
+        } else {
+            self.row.iter().map(|cell| cell.text.trim_matches(['\n', ' '])).collect::<Vec<_>>().join("\n")
+        }
+    }
 }
 
 #[derive(Default)]
@@ -104,13 +119,8 @@ impl TableTextWriter {
             return Err(ExtractionError::TooLarge);
         }
 
-        let filled: Vec<&str> = table.row.iter().map(|cell| cell.text.trim()).filter(|it| !it.is_empty()).collect();
-        table.has_columns |= filled.len() > 1 && !filled.iter().any(|text| text.contains('\t'));
-        let line = match table.has_columns {
-            true => table.row.iter().map(|cell| to_tsv_cell(&cell.text)).collect::<Vec<_>>().join("\t"),
-            false => table.row.iter().map(|cell| cell.text.trim_matches(['\n', ' '])).collect::<Vec<_>>().join("\n"),
-        };
-
+        table.has_columns |= table.row_has_columns();
+        let line = table.format_row();
         table.text.extend([&line, "\n"]);
         table.above = std::mem::take(&mut table.row);
         table.open = None;

@@ -112,6 +112,17 @@ fn parse_cell_span(tag: &str) -> CellSpan {
 
 /// Appends text with its entities resolved and its white space collapsed.
 fn append_text(out: &mut String, text: &str, is_preformatted: bool) {
+    for character in resolve_entities(text).chars() {
+        match character {
+            '\u{a0}' => out.push(' '),
+            _ if is_preformatted || !character.is_ascii_whitespace() => out.push(character),
+            _ if out.is_empty() || out.ends_with([' ', '\n']) => {}
+            _ => out.push(' '),
+        }
+    }
+}
+
+fn resolve_entities(text: &str) -> String {
     let mut resolved = String::new();
     let mut pieces = text.split('&');
     resolved.extend(pieces.next());
@@ -121,15 +132,7 @@ fn append_text(out: &mut String, text: &str, is_preformatted: bool) {
         add_html_token(&mut resolved, format!("&{entity}").as_bytes(), false);
         resolved.push_str(rest);
     }
-
-    for character in resolved.chars() {
-        match character {
-            '\u{a0}' => out.push(' '),
-            _ if is_preformatted || !character.is_ascii_whitespace() => out.push(character),
-            _ if out.is_empty() || out.ends_with([' ', '\n']) => {}
-            _ => out.push(' '),
-        }
-    }
+    resolved
 }
 
 fn find_attribute<'t>(tag: &'t str, name: &str) -> Option<&'t str> {

@@ -133,24 +133,12 @@ impl Format for FileFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        let parse = |(document, line): (WrappedFile, &[u8])| {
-            let marked = MarkedFile::from_document(&document).map_err(|_| self.not_normalised_error())?;
-            let uuid = parse_document_uuid(&document).ok_or(ParseError::NoUuid("file"))?;
-            let object = CtiObject {
-                uuid,
-                version: ObjectVersion(document.version.unwrap_or(0)),
-                media_type: self.media_type().to_owned(),
-                kind: ObjectKind::Intelligence,
-                source: None,
-                marking: marked.compute_part_marking(&marked.container)?,
-                units: units::build_units(&document, &marked, uuid)?,
-                native_digest: NATIVE.digest(&[line]),
-            };
-            Ok(ParsedObject { object, warnings: marked.warnings })
-        };
-        WrappedFile::parse_lines(self.0, native)
-            .map(|document| parse(document.map_err(|_| self.not_normalised_error())?))
-            .collect()
+        let mut objects = Vec::new();
+        for entry in WrappedFile::parse_lines(self.0, native) {
+            let (document, line) = entry.map_err(|_| self.not_normalised_error())?;
+            objects.push(self.parse_wrapped_file(&document, line)?);
+        }
+        Ok(objects)
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
@@ -207,6 +195,24 @@ impl Format for FileFormat {
 }
 
 impl FileFormat {
+    /// Turns one wrapped file into an object. `line` is the JSON that it was read from.
+    fn parse_wrapped_file(self, document: &WrappedFile, line: &[u8]) -> Result<ParsedObject, ParseError> {
+        let marked = MarkedFile::from_document(document).map_err(|_| self.not_normalised_error())?;
+        let uuid = parse_document_uuid(document).ok_or(ParseError::NoUuid("file"))?;
+
+        let object = CtiObject {
+            uuid,
+            version: ObjectVersion(document.version.unwrap_or(0)),
+            media_type: self.media_type().to_owned(),
+            kind: ObjectKind::Intelligence,
+            source: None,
+            marking: marked.compute_part_marking(&marked.container)?,
+            units: units::build_units(document, &marked, uuid)?,
+            native_digest: NATIVE.digest(&[line]),
+        };
+        Ok(ParsedObject { object, warnings: marked.warnings })
+    }
+
     /// A generic error is enough here, because intake has already reported any details.
     const fn not_normalised_error(self) -> ParseError {
         ParseError::NotThisFormat { format: self.0.name(), reason: "it is not a wrapped file that passed intake" }

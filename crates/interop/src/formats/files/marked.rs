@@ -87,19 +87,14 @@ impl MarkedFile {
     /// Authors say so in a rule's fields or in comments, with "signs" such as `TLP:AMBER` or "do not share".
     /// Appends each part's result to `self.stated`, and merges what concerns the whole file into `self.container`.
     fn resolve_rule_part_handling(&mut self, text: &str) {
-        let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
         // `inherited` gathers restrictions from comments. One at the end of the file applies to all rules without a
         // label of their own.
-        let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
+        let footer =
+            self.parts.last().map(|last| find_signs_in_range(text, last.body.end..last.range.end)).unwrap_or_default();
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {
-            // Read the comments above the part's code. A header consists only of comments.
-            let code_start = if part.kind == PartKind::Header { part.range.end } else { part.body.start };
-            let above = signs_in(part.range.start..code_start);
-
-            // Text inside a rule can restrict it, but cannot give it a label.
-            let found = part.signs.and(above).and(keep_only_restrictions(signs_in(code_start..part.range.end)));
+            let PartSigns { above, found } = PartSigns::find(text, part);
             let handling = read_own_handling(part, found, &mut self.warnings);
 
             // Signs cover the whole file if they say so, or are in one of its first two parts and that is not a rule.
@@ -190,6 +185,30 @@ impl MarkedFile {
         };
         self.container = self.container.merge(&widest);
     }
+}
+
+/// The signs of restriction in one part of a rule file.
+struct PartSigns {
+    /// Those in the comments above its code.
+    above: RestrictionSigns,
+    /// All of them: in those comments, its fields and its code.
+    found: RestrictionSigns,
+}
+
+impl PartSigns {
+    fn find(text: &str, part: &FilePart) -> Self {
+        // A header consists only of comments.
+        let code_start = if part.kind == PartKind::Header { part.range.end } else { part.body.start };
+        let above = find_signs_in_range(text, part.range.start..code_start);
+
+        // Text inside a rule can restrict it, but cannot give it a label.
+        let inside = keep_only_restrictions(find_signs_in_range(text, code_start..part.range.end));
+        Self { above, found: part.signs.and(above).and(inside) }
+    }
+}
+
+fn find_signs_in_range(text: &str, range: Range<usize>) -> RestrictionSigns {
+    signs::in_text(text.get(range).unwrap_or_default())
 }
 
 /// Converts the signs found in a part to its handling. An unreadable label holds the part for review.

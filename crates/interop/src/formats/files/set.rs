@@ -29,6 +29,15 @@ struct SigmaNameUse {
     rules: u32,
 }
 
+/// An item of a YARA file, and what becomes of it in the set.
+struct PlannedYaraItem<'a> {
+    item: &'a yara::YaraItem,
+    name_in_set: &'a str,
+    omission_reason: Option<String>,
+    /// Whether it moves to the front with the global rules, and so cannot require them.
+    is_early: bool,
+}
+
 /// A rule set that is written one object at a time.
 pub struct RuleSet {
     kind: FileKind,
@@ -207,37 +216,45 @@ impl RuleSet {
     /// get names that are unique in the set, and a rule that must be omitted becomes a comment with the reason.
     /// `items` are the parsed pieces of `text`, and `source` says where the file came from.
     fn render_yara_file(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
-        // For each item, find its new name and any reason to omit it, such as depending on an omitted rule.
         let names: Vec<String> = items.iter().map(|item| self.claim_yara_name(uuid, item)).collect();
-        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = omit_dependents(&parts, items.iter().map(|item| self.find_yara_omission_reason(item)).collect());
 
         // A `global` rule is a precondition for all others, and would affect other files' rules too. It is
         // therefore made an ordinary rule, which this file's rules name in their conditions.
         let globals = find_global_rules(items);
 
-        // A rule can only name earlier ones, so global rules come first, with all that they use.
-        let mut ordered: Vec<_> = items.iter().zip(&names).zip(reasons).zip(find_early_items(items)).collect();
-        ordered.sort_by_key(|(_, is_early)| !is_early);
-
         let mut out = format!("\n// {source}\n");
-        for (((item, name), reason), is_early) in ordered {
-            let part = &item.part;
-            if let Some(reason) = reason {
+        for planned in self.plan_yara_items(items, &names) {
+            let part = &planned.item.part;
+            if let Some(reason) = planned.omission_reason {
                 if part.kind == PartKind::Content {
                     out.push_str(&self.note(&escape_for_display(&part.name), &reason));
                 }
                 continue;
             }
 
-            // Copy the item's text with those edits. The items moved to the front cannot require the globals.
-            let required_globals = if is_early { &[] } else { globals.as_slice() };
-            let mut edits = build_yara_edits(item, name, &names, required_globals);
-            edits.extend(self.remove_repeated_import(item));
+            let required_globals = if planned.is_early { &[] } else { globals.as_slice() };
+            let mut edits = build_yara_edits(planned.item, planned.name_in_set, &names, required_globals);
+            edits.extend(self.remove_repeated_import(planned.item));
             append_with_edits(&mut out, text, part.range.clone(), edits);
             end_line(&mut out);
         }
         out
+    }
+
+    /// Decides which items to omit, and in which order to write them. Reserves the external names that they use.
+    fn plan_yara_items<'a>(&mut self, items: &'a [yara::YaraItem], names: &'a [String]) -> Vec<PlannedYaraItem<'a>> {
+        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
+        let reasons = omit_dependents(&parts, items.iter().map(|item| self.find_yara_omission_reason(item)).collect());
+
+        let decisions = reasons.into_iter().zip(find_early_items(items));
+        let mut plan = Vec::with_capacity(items.len());
+        for ((item, name_in_set), (omission_reason, is_early)) in items.iter().zip(names).zip(decisions) {
+            plan.push(PlannedYaraItem { item, name_in_set, omission_reason, is_early });
+        }
+
+        // A rule can only name earlier ones, so global rules come first, with all that they use.
+        plan.sort_by_key(|planned| !planned.is_early);
+        plan
     }
 
     /// Records an import, and returns the edit that removes it if the set already has it.

@@ -239,7 +239,7 @@ impl SigmaFileParser<'_> {
     }
 }
 
-/// Whether an invalid document is a template, or no rule at all.
+/// Whether an invalid document is a template, or not a rule at all.
 fn may_affect_other_rules(part: &FilePart, source: &str) -> bool {
     let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
     is_template || part.kind == PartKind::Template || !has_rule_keys(source)

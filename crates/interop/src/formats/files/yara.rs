@@ -2,14 +2,19 @@
 //!
 //! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
 
+mod condition_token;
 mod error;
 mod extent;
+mod item;
 mod lexical;
 mod modules;
+mod operators;
 mod regex;
+mod source;
 mod strings;
 mod tokens;
 mod types;
+mod value_type;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,17 +24,19 @@ use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, append_with_edits, check_rule_size,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, append_with_edits, check_rule_size,
     check_size_and_characters, find_header_end, propagate_rule_errors, too_many_error,
 };
 use crate::formats::intake::IntakeError;
-use crate::values::labelling::escape_for_display;
+use condition_token::ConditionToken;
 use error::CORRECT;
 use extent::{ItemExtent, NESTING_MAX};
+pub(super) use item::YaraItem;
 pub(super) use lexical::NAME_BYTES_MAX;
 use modules::MODULES;
-use tokens::{Token, YaraTokenKind, tokenise};
-use types::YaraType;
+pub(super) use source::{has_rule, is_yara, prepare_for_joining, replace_with_spaces};
+use tokens::{Token, YaraTokenKind, code_tokens, find_token_span, tokenise, tokens_after_condition_keyword};
+use value_type::YaraType;
 
 /// The external variables of LOKI and THOR, which public rules use. All are strings.
 const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
@@ -38,69 +45,9 @@ const OTHER_NAMES: &str = "crx cuckoo dex lnk macho magic vt float32 float32be f
 /// Maximum nesting of regular expression groups or hex string alternatives.
 const PATTERN_NESTING_MAX: u8 = 30;
 
-/// A part of a YARA file with the places that [`RuleSet`](super::RuleSet) rewrites.
-#[derive(Default)]
-pub(super) struct YaraItem {
-    pub(super) part: FilePart,
-    /// The name of a rule, or all of an import.
-    pub(super) name: Range<usize>,
-    /// The keyword `global`.
-    pub(super) global: Option<Range<usize>>,
-    pub(super) condition: Range<usize>,
-    /// Names and wildcards in the condition, with the positions of the rules that they stand for.
-    pub(super) references: Vec<(Range<usize>, Vec<usize>)>,
-    /// The variables and modules that it needs and a plain scanner lacks.
-    pub(super) externals: BTreeSet<String>,
-}
-
-impl YaraItem {
-    fn record_external_variable(&mut self, name: &str) {
-        self.part.unmet_requirement.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
-        self.externals.insert(name.to_owned());
-    }
-}
-
 /// Names that a scanner may have given to something else than a rule.
 pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
     MODULES.into_iter().chain(USUAL_VARIABLES).chain(OTHER_NAMES.split(' '))
-}
-
-/// Prepares a file for concatenation: closes an open comment, and replaces form feeds, which scanners reject.
-pub(super) fn prepare_for_joining(text: &str) -> String {
-    let mut joinable = String::with_capacity(text.len());
-    for token in tokenise(text, 0) {
-        match (token.kind, token.text.strip_prefix("/*")) {
-            (YaraTokenKind::Space, _) => {
-                joinable.extend(token.text.chars().map(|c| if c == '\u{c}' { ' ' } else { c }))
-            }
-            (YaraTokenKind::Comment, Some(inside)) if !inside.ends_with("*/") => joinable.extend([token.text, " */"]),
-            _ => joinable.push_str(token.text),
-        }
-    }
-    joinable
-}
-
-/// Replaces `character` with a space outside strings and comments.
-pub(super) fn replace_with_spaces(character: &str, text: &str) -> String {
-    tokenise(text, 0).map(|token| if token.text == character { " " } else { token.text }).collect()
-}
-
-/// Whether a text begins like a YARA file.
-pub(super) fn is_yara(text: &str) -> bool {
-    let mut code =
-        tokenise(text, 0).filter(Token::is_code).skip_while(|token| ["private", "global"].contains(&token.text));
-    match (code.next().map(|token| token.text), code.next(), code.next()) {
-        (Some("import" | "include"), Some(name), _) => name.text.starts_with('"'),
-        (Some("rule"), Some(_), Some(next)) => ["{", ":"].contains(&next.text),
-        _ => false,
-    }
-}
-
-/// Whether a text has a YARA rule somewhere.
-pub(super) fn has_rule(text: &str) -> bool {
-    let begins_rule =
-        |line: &str| line.split_whitespace().find(|word| !["private", "global"].contains(word)) == Some("rule");
-    text.contains("condition") && text.contains('{') && text.lines().any(begins_rule)
 }
 
 /// The text before and after the first rule of a text.
@@ -346,20 +293,30 @@ impl<'t> YaraFileParser<'t> {
 
         // The type checker asks `resolve` for the type of each name in the condition. `at` is its offset in the rule.
         let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
-        let resolve = |at: usize, name: &str| {
-            if item.references.binary_search_by_key(&(within.start + at), |(range, _)| range.start).is_ok() {
-                // A reference to an earlier rule was recorded at this position.
-                Some(YaraType::Rule)
-            } else if item.externals.contains(name) {
-                // A variable that the scanner supplies. Only the customary ones are known to be text.
-                Some(if USUAL_VARIABLES.contains(&name) { YaraType::Text } else { YaraType::Unknown })
-            } else {
-                // Otherwise it must be a module, such as `pe`, whose import this rule depends on.
-                let is_module = self.imports.get(name).is_some_and(|import| needs.contains(import));
-                is_module.then(|| YaraType::Member(name.to_owned()))
-            }
-        };
+        let resolve = |at: usize, name: &str| self.find_type_of_name(item, &needs, within.start + at, name);
         types::type_check_condition(&rule.condition, source, &resolve)
+    }
+
+    /// Finds the type of the name at `offset` in the file. `needs` has the positions of the rule's dependencies.
+    fn find_type_of_name(
+        &self,
+        item: &YaraItem,
+        needs: &BTreeSet<usize>,
+        offset: usize,
+        name: &str,
+    ) -> Option<YaraType> {
+        if item.references.binary_search_by_key(&offset, |(range, _)| range.start).is_ok() {
+            return Some(YaraType::Rule);
+        }
+
+        // Of the variables that a scanner supplies, only the customary ones are known to be text.
+        if item.externals.contains(name) {
+            return Some(if USUAL_VARIABLES.contains(&name) { YaraType::Text } else { YaraType::Unknown });
+        }
+
+        // Otherwise it must be a module, such as `pe`, whose import this rule depends on.
+        let is_module = self.imports.get(name).is_some_and(|import| needs.contains(import));
+        is_module.then(|| YaraType::Member(name.to_owned()))
     }
 
     /// Finds what each name in a YARA rule's condition stands for: a loop variable, a module such as `pe`, earlier
@@ -438,77 +395,12 @@ impl<'t> YaraFileParser<'t> {
     }
 }
 
-/// A token of a condition, with its neighbours.
-struct ConditionToken<'c> {
-    condition: &'c [Token<'c>],
-    index: usize,
-    token: &'c Token<'c>,
-}
-
-impl ConditionToken<'_> {
-    /// The text of the token `offset` places further on, or nothing beyond either end.
-    fn peek(&self, offset: isize) -> &str {
-        self.condition.get(self.index.wrapping_add_signed(offset)).map_or("", |token| token.text)
-    }
-
-    /// The parser accepts a keyword where it expects a name.
-    fn is_misplaced_operator(&self) -> bool {
-        ["and", "or"].contains(&self.token.text) && ["", "(", "and", "or", "not"].contains(&self.peek(-1))
-    }
-
-    /// Whether it is a word other than a number, a field or an operator.
-    fn is_name(&self) -> bool {
-        let text = self.token.text;
-        let is_word = self.token.kind == YaraTokenKind::Word && !text.starts_with(|first: char| first.is_ascii_digit());
-        is_word && self.peek(-1) != "." && !lexical::OPERATORS.split(' ').any(|word| word == text)
-    }
-
-    /// `for x in` and `for key, value in` declare loop variables.
-    fn declares_loop_variable(&self) -> bool {
-        (self.peek(1) == "in" || (self.peek(1) == "," && self.peek(3) == "in")) && self.is_name()
-    }
-
-    /// A star at the end of a list item is a wildcard, as in `any of (apt_*)`, and not a multiplication.
-    fn find_wildcard(&self) -> Option<&Token<'_>> {
-        self.condition.get(self.index + 1).filter(|next| next.text == "*" && [",", ")"].contains(&self.peek(2)))
-    }
-
-    /// Records the name as a reference to `rules`, or as an external variable if there are none.
-    fn link_rules_or_variable(&self, item: &mut YaraItem, rules: Vec<usize>) -> Result<(), RuleError> {
-        let token = self.token;
-        if !rules.is_empty() {
-            item.part.needs.extend(&rules);
-            item.references.push((token.start..self.find_wildcard().unwrap_or(token).range().end, rules));
-        } else if self.peek(1) == "." {
-            let cause = format!("module `{}` is not imported", escape_for_display(token.text));
-            return Err(RuleError::new(token.start, cause, "import it above the rule"));
-        } else {
-            item.record_external_variable(token.text);
-        }
-        Ok(())
-    }
-}
-
 /// The limits are only effective if the parser and our tokeniser agree on where strings end.
 fn refuse_unclosed_strings(code: &[Token<'_>]) -> Result<(), RuleError> {
     match code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n')) {
         Some(open) => Err(RuleError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT)),
         None => Ok(()),
     }
-}
-
-/// Returns the offsets from the start of the first token to the end of the last.
-fn find_token_span(tokens: &[Token<'_>]) -> Range<usize> {
-    tokens.first().map_or(0, |first| first.start)..tokens.last().map_or(0, |last| last.range().end)
-}
-
-fn tokens_after_condition_keyword<'c, 't>(code: &'c [Token<'t>]) -> &'c [Token<'t>] {
-    let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
-    keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default()
-}
-
-fn code_tokens<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
-    tokenise(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
 }
 
 /// Replaces underscores in the condition's names with `X`, because the parser would read `not_packed` as `not _packed`.

@@ -156,13 +156,7 @@ impl<'f> RestrictionScanner<'f> {
             // The hints apply to the whole object (an empty path), to the enclosing element, or to the unit's own.
             let is_for_document = signs.is_about_document
                 || *speaks_for_document.get_or_insert_with(|| self.format.speaks_for_document(unit));
-            let governed = match element {
-                _ if is_for_document => &[],
-
-                // A tag, for example, restricts the element that it is attached to.
-                [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_list_member_path(outer),
-                _ => element,
-            };
+            let governed = if is_for_document { &[] } else { choose_restricted_element(unit, element, is_for_parent) };
             findings.push(RestrictionFinding {
                 signs,
                 is_label,
@@ -197,10 +191,8 @@ impl<'f> RestrictionScanner<'f> {
             return ScannedField::default();
         }
 
-        // A key such as `victim` counts only above text in a field that the format does not define.
-        let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
         let has_text = text.is_some() && !value.is_empty();
-        let names_victim = is_under_victim && is_custom && has_text && !roles.has(FieldRoles::PUBLIC);
+        let names_victim = is_under_victim && has_text && self.is_private_custom_field(field, roles);
 
         // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
         if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
@@ -211,6 +203,12 @@ impl<'f> RestrictionScanner<'f> {
         let restriction =
             (!signs.is_empty()).then(|| FieldSigns::new(name, value, roles, signs, by_sibling, by_content));
         ScannedField { names_victim, restriction }
+    }
+
+    /// A key such as `victim` counts only above a field that the format does not define, and that is not public.
+    fn is_private_custom_field(&self, field: &Attribute, roles: FieldRoles) -> bool {
+        let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
+        is_custom && !roles.has(FieldRoles::PUBLIC)
     }
 
     /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
@@ -287,6 +285,14 @@ impl<'f> RestrictionScanner<'f> {
     fn is_subject_or_file_name(&self, unit: &Unit) -> bool {
         unit.type_name.ends_with("subject")
             || self.schema.value_type(unit).is_some_and(|value_type| value_type.kind == ValueKind::FileName)
+    }
+}
+
+/// A tag or a bare label restricts the element that it is attached to. Any other hint restricts its own `element`.
+fn choose_restricted_element<'p>(unit: &Unit, element: &'p [PathStep], is_for_parent: bool) -> &'p [PathStep] {
+    match element {
+        [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_list_member_path(outer),
+        _ => element,
     }
 }
 

@@ -41,22 +41,12 @@ pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_l
     let is_alone = context.begins_clause() && context.ends_clause();
     let is_marking = is_alone || subject.is_some();
 
-    // The clearer the use, the more weight the colour gets. A PAP (what readers may do with the information) that
-    // relaxes the default must stand alone.
-    let is_relaxing_pap = is_pap && colour < Tlp::Amber;
-    let signs = if is_only_mentioned(context, colour, is_marking) || (is_relaxing_pap && !is_alone) {
+    let signs = if is_only_mentioned(context, colour, is_marking) {
         RestrictionSigns::default()
     } else if is_pap {
-        RestrictionSigns::from_pap_colour(colour)
-    } else if is_alone {
-        // This can serve as the label of an element that has none.
-        RestrictionSigns::from_label(colour)
-    } else if is_marking || ends_title_or_row(context) || context.begins_clause() {
-        // This can only make the handling stricter.
-        RestrictionSigns::from_stated_tlp(colour)
+        classify_pap_label(colour, is_alone)
     } else {
-        // A colour in running text is only a suspicion.
-        RestrictionSigns::from_suspected_tlp(colour)
+        classify_tlp_label(colour, context, subject)
     };
 
     // "This report is TLP:RED" covers the whole document.
@@ -65,6 +55,30 @@ pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_l
     // "TLP:RED: for named recipients only" may be part of a legend that explains the colours.
     let defined = (subject.is_none() && is_followed_by_definition(text, context, colour, end)).then_some(colour);
     Some(LabelMatch { signs: RestrictionSigns { is_about_document, ..signs }, end, defined, is_marking })
+}
+
+/// A PAP (what readers may do with the information) that relaxes the default counts only if it stands alone.
+fn classify_pap_label(colour: Tlp, is_alone: bool) -> RestrictionSigns {
+    if is_alone || colour >= Tlp::Amber {
+        RestrictionSigns::from_pap_colour(colour)
+    } else {
+        RestrictionSigns::default()
+    }
+}
+
+/// The clearer the use of a TLP label, the more weight its colour gets.
+fn classify_tlp_label(colour: Tlp, context: TermContext<'_>, subject: Option<StatementSubject>) -> RestrictionSigns {
+    let begins_clause = context.begins_clause();
+    if begins_clause && context.ends_clause() {
+        // This can serve as the label of an element that has none.
+        RestrictionSigns::from_label(colour)
+    } else if begins_clause || subject.is_some() || ends_title_or_row(context) {
+        // This can only make the handling stricter.
+        RestrictionSigns::from_stated_tlp(colour)
+    } else {
+        // A colour in running text is only a suspicion.
+        RestrictionSigns::from_suspected_tlp(colour)
+    }
 }
 
 /// Reads a `TLP` that no colour follows. An unreadable label may mean the strictest level.
@@ -126,14 +140,23 @@ fn read_irregular_label(context: TermContext<'_>) -> Option<RestrictionSigns> {
         return Some(RestrictionSigns::from_stated_tlp(colour));
     }
 
+    let value = find_assigned_word(context)?;
+    (may_be_unknown_level(value) && !context.is_in_url()).then(|| RestrictionSigns::from_suspected_tlp(Tlp::Red))
+}
+
+/// Finds the word after the `:` or `=` that follows a term, with only spaces and quotes in between.
+fn find_assigned_word(context: TermContext<'_>) -> Option<TermContext<'_>> {
     let value = context.after.trim_start_matches([' ', '"', '\'']).strip_prefix([':', '='])?;
     let word = next_word(value, 0).filter(|word| slice(value, 0..word.start).chars().all(|c| " \"'".contains(c)))?;
-    let value = TermContext::new(value, word);
+    Some(TermContext::new(value, word))
+}
+
+/// Whether a word is a whole value, and neither a further key nor a word such as "none".
+fn may_be_unknown_level(value: TermContext<'_>) -> bool {
     // A number counts even if words follow, because a YARA rule can be on one line: `tlp = 3 strings:`.
     let is_whole =
         value.ends_clause() && !value.is_part_of_name() || value.term.bytes().all(|byte| byte.is_ascii_digit());
-    let is_label = is_whole && !value.after.starts_with(':') && !is_in_class(value.term, ContextWord::Nothing);
-    (is_label && !context.is_in_url()).then(|| RestrictionSigns::from_suspected_tlp(Tlp::Red))
+    is_whole && !value.after.starts_with(':') && !is_in_class(value.term, ContextWord::Nothing)
 }
 
 /// Whether `TLP:` is followed by garbled text or, in a list, by any word that is not a colour.

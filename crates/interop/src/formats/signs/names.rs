@@ -47,23 +47,32 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
 pub fn names_victim(name: &str) -> bool {
     let name = name.split(['(', ':']).find(|part| part.contains(char::is_alphabetic)).unwrap_or_default().trim();
     let Some(spaced) = normalise_name(name) else { return false };
-    let is_victim = |word: &str| find_keyword(word) == Some(HintKeyword::Victim);
-    let is_subject =
-        |word: &str| is_in_class(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit());
-    let mut others = split_words(&spaced).filter(|word| !is_subject(word)).peekable();
-    match others.peek().copied() {
-        None => false,
-        // "Offer" means victim in Danish and Swedish, but is more often the English word.
-        Some(word) if word.eq_ignore_ascii_case("offer") => others.count() == 1,
-        Some(word) if is_victim(word) => true,
-        // A key such as `x_acme_victim`.
-        _ if !name.contains(' ')
-            && split_words(&spaced).any(|it| is_victim(it) && !it.eq_ignore_ascii_case("offer")) =>
-        {
-            true
-        }
-        _ => others.all(|word| is_in_class(word, ContextWord::Target)),
+
+    // Words such as "IP" and "host", and numbers, do not say whose the values are.
+    let mut others = split_words(&spaced).filter(|word| !is_subject_or_number(word)).peekable();
+    let Some(&first) = others.peek() else { return false };
+    if is_ambiguous_victim_word(first) {
+        return others.count() == 1;
     }
+
+    // In a key such as `x_acme_victim`, the word can stand anywhere.
+    let is_key = !name.contains(' ');
+    is_clear_victim_word(first)
+        || (is_key && split_words(&spaced).any(is_clear_victim_word))
+        || others.all(|word| is_in_class(word, ContextWord::Target))
+}
+
+fn is_subject_or_number(word: &str) -> bool {
+    is_in_class(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// "Offer" means victim in Danish and Swedish, but is more often the English word.
+fn is_ambiguous_victim_word(word: &str) -> bool {
+    word.eq_ignore_ascii_case("offer")
+}
+
+fn is_clear_victim_word(word: &str) -> bool {
+    find_keyword(word) == Some(HintKeyword::Victim) && !is_ambiguous_victim_word(word)
 }
 
 /// The colour that a value consists of: `green`, `TLP:AMBER-STRICT`, `tlp.red`, `ROT`.
@@ -130,20 +139,24 @@ pub(super) fn find_signs_in_flag(name: &str, value: &str) -> RestrictionSigns {
     }
     let Some(spaced) = normalise_name(name) else { return RestrictionSigns::default() };
 
-    // The term that ends the name decides.
-    let starts = std::iter::successors(next_word(&spaced, 0), |word| next_word(&spaced, word.end));
-    let mut last = starts
-        .filter_map(|word| Some((find_term_at(&spaced, &word)?, word)))
-        .filter(|((_, end), _)| *end == spaced.len());
-    match last.next() {
-        Some(((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _), _)) if is_set => {
+    match find_final_term(&spaced) {
+        Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) if is_set => {
             RestrictionSigns::from_suspected_tlp(tlp)
         }
-        Some(((HintKeyword::Handling, _), word)) if is_cleared && is_sharing_word(slice(&spaced, word.clone())) => {
+        Some((HintKeyword::Handling, word)) if is_cleared && is_sharing_word(word) => {
             RestrictionSigns::from_suspected_tlp(Tlp::Amber)
         }
         _ => RestrictionSigns::default(),
     }
+}
+
+/// Finds the term that ends a normalised name, with its first word.
+fn find_final_term(name: &str) -> Option<(HintKeyword, &str)> {
+    let mut words = std::iter::successors(next_word(name, 0), |word| next_word(name, word.end));
+    words.find_map(|word| {
+        let (term, end) = find_term_at(name, &word)?;
+        (end == name.len()).then(|| (term, slice(name, word)))
+    })
 }
 
 fn is_sharing_word(word: &str) -> bool {
@@ -161,19 +174,19 @@ fn normalise_name(name: &str) -> Option<String> {
             spaced.push(' ');
         }
 
-        let bytes = word.as_bytes();
         for (at, c) in word.char_indices() {
-            let begins_word = match (at.checked_sub(1).and_then(|before| bytes.get(before)), bytes.get(at + 1..)) {
-                (Some(b'a'..=b'z'), _) => true,
-                // Require two lower-case letters, so that `IPs` and `IPv4` are not split.
-                (Some(b'A'..=b'Z'), Some([b'a'..=b'z', b'a'..=b'z', ..])) => true,
-                _ => false,
-            };
-            if begins_word && c.is_ascii_uppercase() {
+            if is_camel_case_boundary(word.as_bytes(), at) {
                 spaced.push(' ');
             }
             spaced.push(c);
         }
     }
     Some(spaced)
+}
+
+/// Whether the byte at `at` is a capital that begins a new word, as `L` does in `tlpLevel` and `TLPLevel`.
+fn is_camel_case_boundary(word: &[u8], at: usize) -> bool {
+    let from_previous = at.checked_sub(1).and_then(|before| word.get(before..)).unwrap_or_default();
+    // After a capital, require two lower-case letters, so that `IPs` and `IPv4` are not split.
+    matches!(from_previous, [b'a'..=b'z', b'A'..=b'Z', ..] | [b'A'..=b'Z', b'A'..=b'Z', b'a'..=b'z', b'a'..=b'z', ..])
 }

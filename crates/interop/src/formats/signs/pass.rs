@@ -219,24 +219,30 @@ impl<'v> RestrictionPass<'v> {
         let mut restricted = Units::default();
         for (number, mut unit) in units.into_iter().enumerate() {
             let is_container = number == 0;
-            let path = match unit.attributes.first() {
-                Some(first) if !is_container => first.path.as_slice(),
-                _ => &[],
-            };
-
-            // Compare with the marking as parsed, so that a parent's pending review does not hide a restriction in this element.
-            let stated = unit.marking.clone();
-            for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
-                if let Some(limit) = self.compute_element_limit(element, &stated)? {
-                    unit.marking = unit.marking.merge(&limit);
-                }
-            }
+            self.apply_enclosing_limits(&mut unit, is_container)?;
 
             let split_units = self.split_off_fields(number, &mut unit)?;
             let remainder = if is_container || !unit.attributes.is_empty() { Some(unit) } else { None };
             restricted.extend(remainder.into_iter().chain(split_units));
         }
         Ok(restricted)
+    }
+
+    /// Merges into a unit's marking the limits of the whole object, and of each element on the unit's path.
+    fn apply_enclosing_limits(&mut self, unit: &mut Unit, is_container: bool) -> Result<(), MarkingError> {
+        let path = match unit.attributes.first() {
+            Some(first) if !is_container => first.path.as_slice(),
+            _ => &[],
+        };
+
+        // Compare with the marking as parsed, so that a parent's pending review does not hide a restriction in this element.
+        let stated = unit.marking.clone();
+        for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
+            if let Some(limit) = self.compute_element_limit(element, &stated)? {
+                unit.marking = unit.marking.merge(&limit);
+            }
+        }
+        Ok(())
     }
 
     /// The additional marking that restrictions found in text impose on an element.

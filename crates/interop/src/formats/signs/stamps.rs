@@ -28,26 +28,25 @@ pub(super) fn read_request_or_stamp(
 
     // The term restricts if it stands where a marking would, or if a sentence applies it to this text.
     let subject = context.find_subject();
-    let ends = context.ends_clause();
-
-    // A word such as "outside" or "this" may carry the term on, as in "do not share outside the team".
-    let continues = has_continuation(context);
     let (tlp, is_marking) = classify_term(term, context, is_phrase, is_whole)?;
-    let is_statement = subject.is_some() && (ends || continues);
+    let is_statement = subject.is_some() && (context.ends_clause() || has_continuation(context));
 
     // In a list, it can also restrict in the middle of any sentence.
     let is_mid_sentence = !is_marking && !is_statement;
     if is_mid_sentence && !(is_in_list && restricts_in_sentence(term, context, is_phrase)) {
         return None;
     }
+    let level = adjust_level_to_audience(tlp, context, is_mid_sentence);
 
-    // "Do not share publicly" still allows sharing within the community.
-    let takes_audience = continues || (is_mid_sentence && !ends && tlp < Tlp::Red);
-    let level = if takes_audience && names_public_audience(context) { Tlp::Green } else { tlp };
-
-    // "This report is confidential" covers the whole document. Words are no label, so the level is only suspected.
+    // "This report is confidential" covers the whole document. Words are not a label, so the level is only suspected.
     let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
     Some(RestrictionSigns { is_about_document, ..RestrictionSigns::from_suspected_tlp(level) })
+}
+
+/// "Do not share publicly" still allows sharing within the community, and so means TLP:GREEN.
+fn adjust_level_to_audience(tlp: Tlp, context: TermContext<'_>, is_mid_sentence: bool) -> Tlp {
+    let takes_audience = has_continuation(context) || (is_mid_sentence && !context.ends_clause() && tlp < Tlp::Red);
+    if takes_audience && names_public_audience(context) { Tlp::Green } else { tlp }
 }
 
 /// A word in a URL, a search string or a file name says nothing about this text.
@@ -165,7 +164,11 @@ pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
         return named.is_some_and(has_identifier);
     }
 
-    // Otherwise it must be a heading, with its value after the colon or in the next line.
+    is_victim_heading_with_value(context, below)
+}
+
+/// Whether the term is in a heading whose value, after the colon or in the line `below`, identifies a victim.
+fn is_victim_heading_with_value(context: TermContext<'_>, below: &str) -> bool {
     let Some((name, value)) = context.sentence_after().split_once([':', '=']) else { return false };
     let value = if value.contains(is_alphanumeric_or_non_ascii) { value } else { below };
 

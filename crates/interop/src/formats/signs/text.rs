@@ -150,7 +150,7 @@ impl TlpLegendBuffer {
 
     /// Keeps the hint at `range` if it may be part of a legend and there is room. Returns whether it was kept.
     fn defer_hint(&mut self, text: &str, range: Range<usize>, hint: &LabelMatch) -> bool {
-        // A definition begins an entry. Other hints belong to it if they follow closely and are no markings.
+        // A definition begins an entry. Other hints belong to it if they follow closely and are not markings.
         if hint.defined.is_some() {
             self.until = range.end + ENTRY_BYTES_MAX;
         } else if range.start >= self.until

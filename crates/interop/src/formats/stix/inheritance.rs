@@ -174,16 +174,7 @@ impl InheritanceGraph {
         self.finalise_edges();
         let mut states = RestrictionPropagation::compute_vertex_restrictions(&self);
 
-        // A restriction may also be imposed on an object from outside. If references do not already explain it, treat
-        // it as the object's own, and spread the restrictions once more.
-        let mut is_changed = false;
-        for (vertex, state) in self.vertices.iter_mut().zip(&states) {
-            if vertex.imposed > state.strictest {
-                vertex.restriction = vertex.imposed;
-                is_changed = true;
-            }
-        }
-        if is_changed {
+        if self.adopt_unexplained_restrictions(&states) {
             states = RestrictionPropagation::compute_vertex_restrictions(&self);
         }
 
@@ -194,6 +185,19 @@ impl InheritanceGraph {
             restriction: state.strictest,
         };
         Ok(states.into_iter().zip(self.compute_inherited_labels(intern)?).map(outcome).collect())
+    }
+
+    /// Treats a restriction imposed from outside as the object's own, unless references already explain it. Returns
+    /// whether there was any, in which case restrictions must be spread again.
+    fn adopt_unexplained_restrictions(&mut self, states: &[VertexState]) -> bool {
+        let mut is_changed = false;
+        for (vertex, state) in self.vertices.iter_mut().zip(states) {
+            if vertex.imposed > state.strictest {
+                vertex.restriction = vertex.imposed;
+                is_changed = true;
+            }
+        }
+        is_changed
     }
 
     /// Finalises the edges. A replaced version still restricts its targets, unless a current version also refers to them.

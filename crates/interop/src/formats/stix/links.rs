@@ -49,7 +49,7 @@ pub(super) fn collect_references<'a>(
 
         let is_required = !is_optional_reference(type_name, key);
         let mut walk = ReferenceCollector { parts, path: Selector::new(), is_required, links: &mut links };
-        walk.visit_value(Step::Key(key), value, reference_kind_for_key(key, relation), None);
+        walk.collect_from_value(Step::Key(key), value, reference_kind_for_key(key, relation), None);
     }
     links
 }
@@ -67,7 +67,13 @@ struct ReferenceCollector<'w, 'a> {
 }
 
 impl<'a> ReferenceCollector<'_, 'a> {
-    fn visit_value(&mut self, step: Step<'_>, value: &Value<'a>, relation: ReferenceKind, enclosing: Option<Tlp>) {
+    fn collect_from_value(
+        &mut self,
+        step: Step<'_>,
+        value: &Value<'a>,
+        relation: ReferenceKind,
+        enclosing: Option<Tlp>,
+    ) {
         if !self.parts.is_empty() {
             self.path.push(step.into());
         }
@@ -84,10 +90,10 @@ impl<'a> ReferenceCollector<'_, 'a> {
         }
 
         for (key, member) in value.fields() {
-            self.visit_value(Step::Key(key), member, reference_kind_for_key(key, relation), restriction);
+            self.collect_from_value(Step::Key(key), member, reference_kind_for_key(key, relation), restriction);
         }
         for (index, member) in value.members().enumerate() {
-            self.visit_value(Step::Index(index), &member, relation, restriction);
+            self.collect_from_value(Step::Index(index), &member, relation, restriction);
         }
         self.path.pop();
     }

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use super::anonymous::Placeholder;
 use super::document::StixDocument;
-use super::inheritance::{InheritanceGraph, InheritanceNode};
+use super::inheritance::{InheritanceGraph, InheritanceNode, InheritanceResult};
 use super::lattice::{common_restrictions, merge_strictest, restricting_tlp, unrestricted_marking};
 use super::links::ReferenceKind;
 use super::object_analysis::{
@@ -72,6 +72,7 @@ impl<'a> MarkingAnalysis<'a> {
         // A marking definition must reach everybody who gets an object that uses it. Likewise, record for each
         // creator the least restricted reference to it.
         analysis.record_creators();
+        analysis.record_widest_and_strictest_markings();
         analysis.derive_unlabelled_definition_markings(&analyser.mentions);
 
         // Finally, flag the objects that identify a victim or may describe a person.
@@ -188,26 +189,13 @@ impl<'a> MarkingAnalysis<'a> {
                 continue;
             }
 
-            // Add the labels of the containers, such as reports, that list the object.
-            let mut stated = match &outcome.inherited {
-                Some(inherited) => object.stated.merge(inherited),
-                None => StatedHandling::clone(&object.stated),
-            };
+            let raised_floor = inherit_marking(object, outcome, markings)?;
 
             // Tell the publisher if an object of the document becomes stricter only because of what refers to it.
-            let is_tightened = outcome.floor > stated.tlp.max(stated.floor);
             let can_warn = position < self.own && self.warnings.len() < WARNINGS_MAX;
-            if is_tightened
-                && can_warn
-                && let Some(floor) = outcome.floor
-            {
+            if can_warn && let Some(floor) = raised_floor {
                 self.warnings.push(Warning::NamedByRestricted { place: escape_for_display(&object.id), floor });
             }
-
-            // Raise the floor to what referring objects require, and store the resulting marking.
-            stated.floor = stated.floor.max(outcome.floor);
-            object.floor = stated.floor.max(stated.tlp);
-            (object.stated, object.marking) = markings.intern(&stated)?;
         }
         Ok(())
     }
@@ -292,8 +280,7 @@ impl<'a> MarkingAnalysis<'a> {
         }
     }
 
-    /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
-    fn derive_unlabelled_definition_markings(&mut self, mentions: &ObjectMentions<'_>) {
+    fn record_widest_and_strictest_markings(&mut self) {
         let content = self.own_objects().iter().filter(|facts| !facts.is_unlabelled_definition());
         let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
         let all = |combine: fn(&Marking, &Marking) -> Marking| {
@@ -301,7 +288,10 @@ impl<'a> MarkingAnalysis<'a> {
         };
         self.widest = all(common_restrictions);
         self.strictest = all(merge_strictest);
+    }
 
+    /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
+    fn derive_unlabelled_definition_markings(&mut self, mentions: &ObjectMentions<'_>) {
         let mut used = HashMap::<&str, Marking>::new();
         for (id, user, limits) in &mentions.used {
             let Some(user) = self.objects.get(*user) else { continue };
@@ -334,6 +324,25 @@ impl<'a> MarkingAnalysis<'a> {
             }
         }
     }
+}
+
+/// Adds to an object the labels of its containers, and the minimum TLP that referring objects require. Returns that
+/// minimum if it is stricter than those labels and the object's own.
+fn inherit_marking(
+    object: &mut ObjectAnalysis<'_>,
+    outcome: &InheritanceResult,
+    markings: &mut StatedMarkingCache,
+) -> Result<Option<Tlp>, ParseError> {
+    let mut stated = match &outcome.inherited {
+        Some(inherited) => object.stated.merge(inherited),
+        None => StatedHandling::clone(&object.stated),
+    };
+    let raised_floor = if outcome.floor > stated.tlp.max(stated.floor) { outcome.floor } else { None };
+
+    stated.floor = stated.floor.max(outcome.floor);
+    object.floor = stated.floor.max(stated.tlp);
+    (object.stated, object.marking) = markings.intern(&stated)?;
+    Ok(raised_floor)
 }
 
 /// Maximum number of stored versions compared for each reference.

@@ -114,6 +114,16 @@ struct ObjectContext<'c> {
     imposed: Option<&'c Marking>,
 }
 
+/// What an object and its bundle state about its handling, before anything is inherited.
+struct OwnHandling {
+    whole: StatedHandling,
+    /// The markings of the properties that can be withheld by themselves.
+    parts: BTreeMap<Selector, Marking>,
+    is_labelled: bool,
+    /// Whose data this is, according to its labels.
+    role: Option<IdentifierRole>,
+}
+
 pub(super) struct ObjectAnalyser<'a> {
     pub(super) definitions: MarkingDefinitions,
     pub(super) markings: StatedMarkingCache,
@@ -225,22 +235,8 @@ impl<'a> ObjectAnalyser<'a> {
         let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
         let id = read_text(object, "id").unwrap_or_default();
         let type_name = read_text(object, "type").unwrap_or_default();
-        let explicit =
-            ObjectMarkings::from_object(object, &escape_for_display(&id), &mut self.definitions, &mut self.warnings);
-        self.warnings.truncate(WARNINGS_MAX);
-
-        // The object's marking combines its own labels, the bundle's, and those of properties it cannot do without.
-        let mut whole = add_floor_from_texts(explicit.whole.merge(bundle_labels), object);
-        let is_labelled = whole.tlp.is_some() || whole.held.is_some();
-
-        // `parts` are the markings of single properties. One on a required property tightens `whole`.
-        let parts = self.apply_granular_markings(&type_name, explicit.parts, &mut whole)?;
-
-        // The role says whose data this is. Only those above `Attacker`, such as a victim, need protection.
-        let role = stated_role(object);
-        if role > Some(IdentifierRole::Attacker) {
-            whole.role = whole.role.max(role);
-        }
+        let OwnHandling { whole, parts, is_labelled, role } =
+            self.resolve_own_handling(object, &id, &type_name, bundle_labels)?;
         let (stated, marking) = self.markings.intern(&whole)?;
 
         // Record what later steps need to pass markings between objects, and to protect people and victims.
@@ -273,6 +269,30 @@ impl<'a> ObjectAnalyser<'a> {
         self.mentions.record_object_mentions(object, &facts, self.objects.len());
         self.objects.push(facts);
         Ok(())
+    }
+
+    /// Combines an object's own labels, the bundle's, and those of the properties that it cannot do without.
+    fn resolve_own_handling(
+        &mut self,
+        object: &Value<'a>,
+        id: &str,
+        type_name: &str,
+        bundle_labels: &StatedHandling,
+    ) -> Result<OwnHandling, ParseError> {
+        let explicit =
+            ObjectMarkings::from_object(object, &escape_for_display(id), &mut self.definitions, &mut self.warnings);
+        self.warnings.truncate(WARNINGS_MAX);
+
+        let mut whole = add_floor_from_texts(explicit.whole.merge(bundle_labels), object);
+        let is_labelled = whole.tlp.is_some() || whole.held.is_some();
+        let parts = self.apply_granular_markings(type_name, explicit.parts, &mut whole)?;
+
+        // Only the roles above `Attacker`, such as a victim, need protection.
+        let role = stated_role(object);
+        if role > Some(IdentifierRole::Attacker) {
+            whole.role = whole.role.max(role);
+        }
+        Ok(OwnHandling { whole, parts, is_labelled, role })
     }
 
     /// Returns the markings of the properties that can be withheld by themselves. Any other granular marking is merged into `whole`.

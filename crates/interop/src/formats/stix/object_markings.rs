@@ -171,13 +171,19 @@ impl NestedMarkingReader<'_> {
         let is_bundle = read_text(object, "type").as_deref() == Some("bundle");
         for (key, value) in object.fields() {
             if !(matches!(key, "object_marking_refs" | "granular_markings") || is_bundle && key == OBJECTS) {
-                self.read_property(key, value, &mut Vec::new(), &[]);
+                self.collect_property_markings(key, value, &mut Vec::new(), &[]);
             }
         }
     }
 
     /// `path` leads to the property's owner. A member of a list has the empty key.
-    fn read_property<'v>(&mut self, key: &'v str, value: &'v Value<'_>, path: &mut Vec<&'v str>, scope: &[Step]) {
+    fn collect_property_markings<'v>(
+        &mut self,
+        key: &'v str,
+        value: &'v Value<'_>,
+        path: &mut Vec<&'v str>,
+        scope: &[Step],
+    ) {
         if ACCESS_LISTS.iter().any(|list| key.ends_with(list)) && is_non_empty_value(value) {
             self.warnings
                 .push(Warning::LimitedAtSource { field: escape_for_display(key), place: self.name.to_owned() });
@@ -187,17 +193,21 @@ impl NestedMarkingReader<'_> {
         } else if value.kind != Kind::Scalar {
             path.push(key);
             for (key, value) in value.fields() {
-                self.read_property(key, value, path, scope);
+                self.collect_property_markings(key, value, path, scope);
             }
-
-            // A marking inside an attached file applies to that file alone.
-            let is_files = key.ends_with("files") && scope.is_empty() && !path.contains(&"");
-            for (index, member) in value.members().enumerate().filter(|(_, member)| member.kind != Kind::Scalar) {
-                let file = || path.iter().map(|key| Step::Key((*key).to_owned())).chain([Step::Index(index)]);
-                let file = (is_files && self.found.len() < SELECTORS_MAX).then(|| Selector::from_iter(file()));
-                self.read_property("", &member, &mut Vec::new(), file.as_deref().unwrap_or(scope));
-            }
+            self.collect_list_markings(value, path, scope);
             path.pop();
+        }
+    }
+
+    /// Searches the members of the list at `path`. A marking inside an attached file applies to that file alone.
+    fn collect_list_markings(&mut self, list: &Value<'_>, path: &[&str], scope: &[Step]) {
+        let is_files = path.last().is_some_and(|key| key.ends_with("files")) && scope.is_empty() && !path.contains(&"");
+
+        for (index, member) in list.members().enumerate().filter(|(_, member)| member.kind != Kind::Scalar) {
+            let has_own_scope = is_files && self.found.len() < SELECTORS_MAX;
+            let own_scope = has_own_scope.then(|| build_member_selector(path, index));
+            self.collect_property_markings("", &member, &mut Vec::new(), own_scope.as_deref().unwrap_or(scope));
         }
     }
 
@@ -225,6 +235,10 @@ impl NestedMarkingReader<'_> {
         }
         whole
     }
+}
+
+fn build_member_selector(list_path: &[&str], index: usize) -> Selector {
+    list_path.iter().map(|key| Step::Key((*key).to_owned())).chain([Step::Index(index)]).collect()
 }
 
 fn is_non_empty_value(list: &Value<'_>) -> bool {

@@ -201,23 +201,28 @@ impl<'t> Parser<'t> {
         let type_name = self.consume_while(is_name_char)?;
         self.expect_symbol(":")?;
 
-        let mut steps = String::new();
-        loop {
-            self.rest = self.rest.trim_start();
-            steps += &if self.rest.starts_with('\'') {
-                self.parse_quoted_string()?
-            } else {
-                self.consume_while(is_name_char)?.to_owned()
-            };
-            while self.consume_symbol("[") {
-                self.consume_while(|c| c.is_ascii_digit() || "*+-".contains(c))?;
-                self.expect_symbol("]")?;
-            }
-            if !self.consume_symbol(".") {
-                return Some((type_name, steps));
-            }
+        let mut steps = self.parse_path_step()?;
+        while self.consume_symbol(".") {
             steps.push('.');
+            steps += &self.parse_path_step()?;
         }
+        Some((type_name, steps))
+    }
+
+    /// Parses a plain or quoted property name, and skips the list indexes after it.
+    fn parse_path_step(&mut self) -> Option<String> {
+        self.rest = self.rest.trim_start();
+        let name = if self.rest.starts_with('\'') {
+            self.parse_quoted_string()?
+        } else {
+            self.consume_while(is_name_char)?.to_owned()
+        };
+
+        while self.consume_symbol("[") {
+            self.consume_while(|c| c.is_ascii_digit() || "*+-".contains(c))?;
+            self.expect_symbol("]")?;
+        }
+        Some(name)
     }
 
     fn parse_set(&mut self) -> Option<Vec<String>> {

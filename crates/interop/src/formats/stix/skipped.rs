@@ -199,18 +199,21 @@ fn check_skipped_objects(header: &DocumentHeader, valid: &str) -> Option<SkipVer
 
     let content = analysis.own_objects().iter().filter(|facts| !facts.is_definition());
     let widest = content.map(|facts| restricting_tlp(&facts.marking)).min()?;
-    let could_restrict = |(facts, object): (&ObjectAnalysis<'_>, &OutsideObject<'_>)| {
-        let signs = find_restriction_signs("", &object.value);
-        facts.type_name() == "marking-definition"
-            || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
-            || facts.parts.values().chain([&facts.marking]).any(|marking| restricting_tlp(marking) > widest)
-            || signs.tlp.max(signs.suspected) > widest.max(Some(Tlp::Green))
-    };
+    let mut skipped = analysis.outside_objects().iter().zip(&outside.objects);
 
-    match analysis.outside_objects().iter().zip(&outside.objects).position(could_restrict) {
+    match skipped.position(|(facts, object)| could_restrict_others(facts, &object.value, widest)) {
         Some(index) => Some(SkipVerdict::CouldRestrict(index)),
         None => Some(SkipVerdict::Safe),
     }
+}
+
+/// `widest` is the restriction of the least restricted valid object.
+fn could_restrict_others(facts: &ObjectAnalysis<'_>, object: &Value<'_>, widest: Option<Tlp>) -> bool {
+    let signs = find_restriction_signs("", object);
+    facts.type_name() == "marking-definition"
+        || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
+        || facts.parts.values().chain([&facts.marking]).any(|marking| restricting_tlp(marking) > widest)
+        || signs.tlp.max(signs.suspected) > widest.max(Some(Tlp::Green))
 }
 
 /// The restriction hints in all strings of a value. The regular scan does not see skipped objects.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Unit, UnitKind};
-use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::document::{OBJECTS, StixDocument};
@@ -48,19 +48,7 @@ pub(super) fn split_document(
     let empty_bundle_json = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
     let empty_bundle = json::parse(empty_bundle_json.as_bytes())?;
     let bundle = document.bundle().unwrap_or(&empty_bundle);
-    let objects = match document.object_array() {
-        Some(list) => list.clone(),
-        None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
-    };
-
-    // Reassemble the bundle with its objects last. The member that names the creator is set by the hub, so a
-    // submitted one is dropped.
-    let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
-    let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
-    if let Some(creator) = &metadata.creator {
-        members.push((CREATOR.into(), json::parse(creator.json.as_bytes())?));
-    }
-    members.push((OBJECTS.into(), objects));
+    let members = list_bundle_members(bundle, document, metadata.creator.as_ref())?;
 
     let rule = StixSplitRule { uuid, analysis, objects: analysis.own_objects(), metadata: Some(&metadata) };
 
@@ -68,6 +56,27 @@ pub(super) fn split_document(
     let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
     let units = split_bundle(&Value { raw: "", kind: Kind::Object(members) }, container, &rule)?;
     Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+}
+
+/// Lists a bundle's members with its objects last. The hub sets the member that names the creator, so a submitted
+/// one is dropped.
+fn list_bundle_members<'a>(
+    bundle: &Value<'a>,
+    document: &StixDocument<'_, 'a>,
+    creator: Option<&'a StixCreator>,
+) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, ParseError> {
+    let objects = match document.object_array() {
+        Some(list) => list.clone(),
+        None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
+    };
+
+    let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
+    let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
+    if let Some(creator) = creator {
+        members.push((CREATOR.into(), json::parse(creator.json.as_bytes())?));
+    }
+    members.push((OBJECTS.into(), objects));
+    Ok(members)
 }
 
 /// Cuts a bundle into units, and fails as soon as its objects have too many values.
@@ -115,6 +124,23 @@ struct StixCreator {
     marking: Option<Marking>,
 }
 
+/// An object whose name could be the document's title. The smallest is the best, by the order of the fields.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TitleCandidate {
+    /// This comes first, so that a hidden object does not affect whether there is a title.
+    name_tlp: Tlp,
+    is_identity: bool,
+    type_rank: usize,
+    position: usize,
+}
+
+impl TitleCandidate {
+    fn new(type_name: &str, name_tlp: Tlp, position: usize) -> Self {
+        let type_rank = TITLED.iter().position(|types| types.contains(&type_name)).unwrap_or(TITLED.len());
+        Self { name_tlp, is_identity: type_name == "identity", type_rank, position }
+    }
+}
+
 impl DocumentMetadata {
     /// Chooses a title and a creator for a STIX document, since a bundle states neither, and finds the newest
     /// version of each of its objects. The title is the name of the most suitable object, and is recorded as that
@@ -126,14 +152,11 @@ impl DocumentMetadata {
             let Some(name) = read_text(&object, "name") else { continue };
             let name_marking = facts.strictest_marking_at(&selector_for_key("name"));
 
-            // An author's name is no title. Nor is that of a definition, or of a possible victim or person.
+            // An author's name is not a title. Nor is that of a definition, or of a possible victim or person.
             if analysis.creators.contains_key(&facts.id) {
                 creator_name.get_or_insert((name, name_marking));
             } else if !facts.is_definition() && facts.marking.identifier_role.is_none() {
-                // Prefer the least restricted name, so that a hidden object does not affect whether there is a title.
-                // The smallest tuple wins: lowest TLP, then not an identity, then the best type, then the earliest.
-                let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
-                let candidate = (name_marking.tlp, facts.type_name() == "identity", rank, position);
+                let candidate = TitleCandidate::new(facts.type_name(), name_marking.tlp, position);
                 if best_title.is_none_or(|best| candidate < best) {
                     best_title = Some(candidate);
                 }
@@ -141,7 +164,7 @@ impl DocumentMetadata {
         }
 
         Self {
-            title: best_title.map(|(.., position)| position),
+            title: best_title.map(|best| best.position),
             newest: find_newest_versions(document, analysis),
             creator: find_sole_creator(analysis, creator_name),
         }
@@ -278,31 +301,26 @@ impl StixSplitRule<'_, '_> {
         let facts = self.objects.get(position)?;
         let granular = facts.granular_marking_at(path_in_object);
 
-        // These are closures because most values start no unit, and need neither.
+        // This is a closure because most values start no unit, and need no marking.
         let marking = || match granular {
             Some(part) => merge_strictest(&facts.marking, part),
             None => facts.marking.clone(),
         };
-        let property_unit = |marking| {
-            let is_creator = self.analysis.creators.contains_key(&facts.id);
-            UnitSpec::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
-        };
 
         match path_in_object {
-            // A label becomes a tag. Those of the report that gives the document its title tag the whole document.
+            // A label becomes a tag.
             [Step::Key("labels"), Step::Index(_)] if !self.analysis.creators.contains_key(&facts.id) => {
-                let is_of_report = self.metadata.is_some_and(|metadata| metadata.title == Some(position))
-                    && facts.type_name() == "report";
-                Some(UnitSpec::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
+                Some(UnitSpec::new(UnitKind::Tag, self.choose_label_type(position, facts), marking()))
             }
 
             // An entry names the properties that it marks, so it is as restricted as they are.
             [Step::Key("granular_markings"), Step::Index(_)] => {
-                Some(property_unit(merge_strictest(&facts.marking, &combine_selected_part_limits(&facts.parts, value))))
+                let limits = combine_selected_part_limits(&facts.parts, value);
+                Some(self.build_property_spec(facts, merge_strictest(&facts.marking, &limits)))
             }
 
             // A property that a granular marking selects.
-            _ if granular.is_some() => Some(property_unit(marking())),
+            _ if granular.is_some() => Some(self.build_property_spec(facts, marking())),
 
             // A reference to an object that may be hidden gets its own unit, so that it can be withheld with that object.
             [Step::Key(key)] | [Step::Key(key), Step::Index(_)] if is_optional_reference(facts.type_name(), key) => {
@@ -312,6 +330,17 @@ impl StixSplitRule<'_, '_> {
             }
             _ => None,
         }
+    }
+
+    /// The labels of the report that gives the document its title tag the whole document.
+    fn choose_label_type(&self, position: usize, facts: &ObjectAnalysis<'_>) -> &'static str {
+        let gives_title = self.metadata.is_some_and(|metadata| metadata.title == Some(position));
+        if gives_title && facts.type_name() == "report" { OBJECT_LABEL } else { LABEL }
+    }
+
+    fn build_property_spec(&self, facts: &ObjectAnalysis<'_>, marking: Marking) -> UnitSpec {
+        let is_creator = self.analysis.creators.contains_key(&facts.id);
+        UnitSpec::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
     }
 }
 

@@ -25,23 +25,20 @@ impl VersionGroups {
         let mut versions =
             Self { current_positions: (0..count).collect(), is_replaced: vec![false; count], histories: Vec::new() };
         for all in ids.filter(|all| all.len() > 1) {
-            // The newest version with a label of its own replaces all older ones.
-            let deciding = all.iter().filter(|(.., has_label)| *has_label).filter_map(|(_, time, _)| *time).max();
-            let (mut replaced, current): (Vec<_>, Vec<_>) =
-                all.into_iter().partition(|(_, time, _)| time.is_some() && *time < deciding);
-            replaced.sort_unstable_by_key(|(_, time, _)| Reverse(*time));
-
-            let groups = std::iter::once(current.as_slice()).chain(replaced.chunk_by(|one, other| one.1 == other.1));
-            let history: Vec<Vec<usize>> = groups.map(|group| group.iter().map(|(at, ..)| *at).collect()).collect();
-            let first = current.first().map(|(at, ..)| *at).unwrap_or_default();
-            for (age, group) in history.iter().enumerate() {
-                for &position in group {
-                    versions.set_current(position, first, age > 0);
-                }
-            }
-            versions.histories.push(history);
+            versions.add_history(group_positions_by_age(all));
         }
         versions
+    }
+
+    /// Records the versions of one id. The first group has the current ones, and its first member represents them.
+    fn add_history(&mut self, history: Vec<Vec<usize>>) {
+        let current = history.first().and_then(|group| group.first()).copied().unwrap_or_default();
+        for (age, group) in history.iter().enumerate() {
+            for &position in group {
+                self.set_current(position, current, age > 0);
+            }
+        }
+        self.histories.push(history);
     }
 
     fn set_current(&mut self, position: usize, current: usize, is_replaced: bool) {
@@ -80,4 +77,16 @@ impl VersionGroups {
             }
         }
     }
+}
+
+/// Groups the versions of one id: first the current ones, then the replaced ones by time, newest first.
+fn group_positions_by_age(all: Vec<Version>) -> Vec<Vec<usize>> {
+    // The newest version with a label of its own replaces all older ones.
+    let deciding = all.iter().filter(|(.., has_label)| *has_label).filter_map(|(_, time, _)| *time).max();
+    let (mut replaced, current): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|(_, time, _)| time.is_some() && *time < deciding);
+    replaced.sort_unstable_by_key(|(_, time, _)| Reverse(*time));
+
+    let groups = std::iter::once(current.as_slice()).chain(replaced.chunk_by(|one, other| one.1 == other.1));
+    groups.map(|group| group.iter().map(|(at, ..)| *at).collect()).collect()
 }

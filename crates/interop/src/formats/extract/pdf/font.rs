@@ -84,12 +84,7 @@ impl Font {
 
     /// Reads the glyph widths and the encoding of a font with single-byte codes.
     fn read_simple_font(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
-        let scale = objects.get_items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
-        let first = objects.get(members, b"FirstChar").and_then(to_integer).unwrap_or(0);
-        for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.get_items(members, b"Widths")) {
-            let width = objects.resolve(width).as_float().unwrap_or(0.0) * scale.unwrap_or(0.001);
-            self.widths.insert(sink, code, code, width)?;
-        }
+        self.read_simple_font_widths(sink, objects, members)?;
 
         // `/Encoding` is either a name, or a dictionary with a base encoding and the differences from it.
         let encoding = objects.get_dictionary(members, b"Encoding");
@@ -104,6 +99,22 @@ impl Font {
         }
 
         sink.spend_budget(64 * ENTRY_COST)
+    }
+
+    /// Reads `/Widths`, which has one entry for each code from `/FirstChar` on.
+    fn read_simple_font_widths(
+        &mut self,
+        sink: &mut TextCollector,
+        objects: &PdfObjects,
+        members: &Dictionary,
+    ) -> Result<()> {
+        let scale = objects.get_items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
+        let first = objects.get(members, b"FirstChar").and_then(to_integer).unwrap_or(0);
+        for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.get_items(members, b"Widths")) {
+            let width = objects.resolve(width).as_float().unwrap_or(0.0) * scale.unwrap_or(0.001);
+            self.widths.insert(sink, code, code, width)?;
+        }
+        Ok(())
     }
 
     /// Applies `/Differences`, in which a code is followed by the names of the glyphs from that code on.

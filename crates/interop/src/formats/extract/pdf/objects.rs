@@ -70,13 +70,7 @@ impl PdfObjects {
 
     /// The pages of the latest revision, in the order of its page tree.
     pub(super) fn current_pages(&self) -> Vec<&Dictionary> {
-        let latest_first = || self.all.iter().rev().filter_map(|object| object.as_dict().ok());
-        let root = latest_first()
-            .find(|node| node.has_type(b"Catalog"))
-            .and_then(|catalog| self.get_dictionary(catalog, b"Pages"))
-            .or_else(|| latest_first().find(|node| node.has_type(b"Pages") && !node.has(b"Parent")));
-
-        let mut pending = Vec::from_iter(root);
+        let mut pending = Vec::from_iter(self.find_page_tree_root());
         let mut seen = HashSet::new();
         let mut pages = Vec::new();
         while let Some(node) = pending.pop() {
@@ -88,6 +82,15 @@ impl PdfObjects {
             }
         }
         pages
+    }
+
+    /// Finds the page tree of the latest catalogue, or else the latest one without a parent.
+    fn find_page_tree_root(&self) -> Option<&Dictionary> {
+        let latest_first = || self.all.iter().rev().filter_map(|object| object.as_dict().ok());
+        latest_first()
+            .find(|node| node.has_type(b"Catalog"))
+            .and_then(|catalog| self.get_dictionary(catalog, b"Pages"))
+            .or_else(|| latest_first().find(|node| node.has_type(b"Pages") && !node.has(b"Parent")))
     }
 
     pub(super) fn resolve<'o>(&'o self, object: &'o Object) -> &'o Object {

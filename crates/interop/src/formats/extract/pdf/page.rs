@@ -132,36 +132,28 @@ struct PdfPageReader<'r> {
 /// image, `sink` is told that the document was not read completely.
 pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
     let mut reader = PdfPageReader::new(sink, objects);
-    let mut has_text = false;
-    let mut resources = None;
-    let current = objects.current_pages();
     let first_piece = reader.sink.found.pieces.len();
+    let mut has_text = false;
 
-    // Read the current pages, then all pages. A second visit adds no text, because each stream is read once.
-    for (position, page) in current.iter().copied().chain(list_all_pages(objects)).enumerate() {
-        resources = find_page_resources(objects, page);
-        let drawn = reader.read_page(objects.get_items(page, b"Contents"), resources)?;
-
-        has_text |= drawn.text;
-
-        // Only the pages of the latest revision are the document's body.
-        if position < current.len() {
-            reader.sink.mark_body(first_piece);
-        }
-
-        // A page with only images may be a scan, whose text cannot be read.
-        if drawn.image && !drawn.text {
-            reader.sink.record_unread(ExtractionError::Image);
-        }
+    // Only the pages of the latest revision are the document's body.
+    let current = objects.current_pages();
+    for page in &current {
+        has_text |= reader.read_page_and_flag_scan(page)?.text;
+        reader.sink.mark_body(first_piece);
     }
 
-    // The same goes for a document without text on any page.
+    // A second visit adds no text, because each stream is read once.
+    for page in list_all_pages(objects) {
+        has_text |= reader.read_page_and_flag_scan(page)?.text;
+    }
     if !has_text {
         reader.sink.record_unread(ExtractionError::Image);
     }
 
     // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
     // They are given the fonts and other resources of the last page.
+    let last_page = list_all_pages(objects).last().or(current.last().copied());
+    let resources = last_page.and_then(|page| find_page_resources(objects, page));
     for object in objects.iter() {
         reader.read_stream_as_page(object, resources)?;
     }
@@ -190,6 +182,16 @@ impl<'r> PdfPageReader<'r> {
             end: (0.0, 0.0),
             unknown_glyphs: 0,
         }
+    }
+
+    /// Reads a page. One with only images may be a scan, and is recorded as unread.
+    fn read_page_and_flag_scan(&mut self, page: &'r Dictionary) -> Result<DrawnContent> {
+        let resources = find_page_resources(self.objects, page);
+        let drawn = self.read_page(self.objects.get_items(page, b"Contents"), resources)?;
+        if drawn.image && !drawn.text {
+            self.sink.record_unread(ExtractionError::Image);
+        }
+        Ok(drawn)
     }
 
     /// Reads an object as if it were a page, if it is a form or a stream that could be page content.

@@ -1,6 +1,7 @@
 //! The grammar of a Sigma condition.
 
 use std::collections::BTreeSet;
+use std::iter::Peekable;
 
 use crate::values::labelling::escape_for_display;
 
@@ -26,42 +27,61 @@ pub(super) fn is_operand(word: &str) -> bool {
 /// error is a message for the rule's author.
 pub(super) fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     let mut words = split_words(text).peekable();
-    let mut depth = 0usize;
-    let mut negations = 0usize;
+    let mut nesting = Nesting::default();
     let mut wants_operand = true;
 
     // Operands and binary operators must alternate.
     while let Some(word) = words.next() {
-        // Each open bracket, and each `not` in a row, counts as a level of nesting.
-        negations = if word == "not" { negations + 1 } else { 0 };
-        if depth + negations > NESTING_MAX {
-            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
-        }
+        nesting.count_negation_and_check_limit(word)?;
 
         match (wants_operand, word) {
             // An operand is due. `not` and `(` may come before it.
             (true, "not") => {}
-            (true, "(") => depth += 1,
-
-            // `1 of filter_*` is one operand, which names selections by a pattern.
-            (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
-                check_pattern(words.next().unwrap_or_default(), names)?;
-                wants_operand = false;
-            }
-            (true, name) => {
-                check_selection_name(name, names)?;
+            (true, "(") => nesting.brackets += 1,
+            (true, first) => {
+                consume_operand(first, &mut words, names)?;
                 wants_operand = false;
             }
 
             // An operand has just ended, so only an operator or a closing bracket may follow.
             (false, "and" | "or") => wants_operand = true,
-            (false, ")") if depth > 0 => depth -= 1,
+            (false, ")") if nesting.brackets > 0 => nesting.brackets -= 1,
             (false, other) => return Err(format!("unexpected `{}` in the condition", escape_for_display(other))),
         }
     }
 
     // The text must not end after an operator or inside brackets.
-    if wants_operand || depth > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
+    if wants_operand || nesting.brackets > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
+}
+
+/// Each open bracket, and each `not` in a row, counts as a level of nesting.
+#[derive(Default)]
+struct Nesting {
+    brackets: usize,
+    negations: usize,
+}
+
+impl Nesting {
+    fn count_negation_and_check_limit(&mut self, word: &str) -> Result<(), String> {
+        self.negations = if word == "not" { self.negations + 1 } else { 0 };
+        if self.brackets + self.negations > NESTING_MAX {
+            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
+        }
+        Ok(())
+    }
+}
+
+/// Checks the operand that begins with `first`: a selection's name, or `1 of filter_*`, whose other words it consumes.
+fn consume_operand<'t>(
+    first: &str,
+    rest: &mut Peekable<impl Iterator<Item = &'t str>>,
+    names: &BTreeSet<&str>,
+) -> Result<(), String> {
+    if matches!(first, "1" | "any" | "all") && rest.next_if_eq(&"of").is_some() {
+        check_pattern(rest.next().unwrap_or_default(), names)
+    } else {
+        check_selection_name(first, names)
+    }
 }
 
 /// Checks the pattern in `1 of selection_*`.

@@ -59,13 +59,7 @@ pub(super) fn check_selections_and_condition(section: &YamlNode, is_filter: bool
 
 /// Checks the size and the grammar of one condition, or of a list of them.
 fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bool) -> Result<(), RuleError> {
-    let texts = || conditions.items().iter().filter_map(YamlNode::text);
-    let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
-    ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
-
-    let patterns = texts().flat_map(condition::split_words).filter(|word| *word == "of").count();
-    let cause = format!("`condition` has more than {} patterns", condition::PATTERNS_MAX);
-    ensure(patterns <= condition::PATTERNS_MAX, conditions, &cause)?;
+    check_condition_limits(conditions)?;
 
     for node in conditions.items() {
         ensure(node.is_string(), node, "`condition` must be text")?;
@@ -78,6 +72,17 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
             .map_err(|cause| invalid_rule_error(node.at, &cause))?;
     }
     Ok(())
+}
+
+/// Checks the total size of the conditions, and their number of patterns such as `1 of selection_*`.
+fn check_condition_limits(conditions: &YamlNode) -> Result<(), RuleError> {
+    let texts = || conditions.items().iter().filter_map(YamlNode::text);
+    let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
+    ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
+
+    let patterns = texts().flat_map(condition::split_words).filter(|word| *word == "of").count();
+    let cause = format!("`condition` has more than {} patterns", condition::PATTERNS_MAX);
+    ensure(patterns <= condition::PATTERNS_MAX, conditions, &cause)
 }
 
 fn check_selection(node: &YamlNode) -> Result<(), RuleError> {

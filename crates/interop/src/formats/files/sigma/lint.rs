@@ -34,14 +34,7 @@ pub(super) fn check_rule(root: &YamlNode) -> Result<(), RuleError> {
         return check_correlation(section);
     }
 
-    let source = require_key(root, "logsource")?;
-    let is_stated = ["category", "product", "service"].iter().any(|key| source.get(key).is_some());
-    ensure(is_stated, source, "`logsource` needs a `category`, `product` or `service`")?;
-    for key in ["category", "product", "service", "definition"] {
-        if let Some(value) = source.get(key) {
-            ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
-        }
-    }
+    check_log_source(require_key(root, "logsource")?)?;
 
     let Some(filter) = root.get("filter") else {
         return detection::check_selections_and_condition(require_key(root, "detection")?, false);
@@ -50,6 +43,18 @@ pub(super) fn check_rule(root: &YamlNode) -> Result<(), RuleError> {
     let condition = require_key(filter, "condition")?;
     ensure(condition.is_string(), condition, "a filter's `condition` must be text")?;
     detection::check_selections_and_condition(filter, true)
+}
+
+fn check_log_source(source: &YamlNode) -> Result<(), RuleError> {
+    let is_stated = ["category", "product", "service"].iter().any(|key| source.get(key).is_some());
+    ensure(is_stated, source, "`logsource` needs a `category`, `product` or `service`")?;
+
+    for key in ["category", "product", "service", "definition"] {
+        if let Some(value) = source.get(key) {
+            ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
+        }
+    }
+    Ok(())
 }
 
 fn check_one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {

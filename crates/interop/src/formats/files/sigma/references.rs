@@ -145,8 +145,16 @@ impl RuleIndex {
 
 /// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
 pub(super) fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
+    let blocked_needs = count_needs_blocked_by_cycles(items);
+    for (item, _) in items.iter_mut().zip(blocked_needs).filter(|(_, count)| *count > 0) {
+        let fault = RuleError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
+        item.part.set_unloadable(fault);
+    }
+}
+
+/// For each item, counts the dependencies that a topological sort never reaches: they are in a cycle or need one.
+fn count_needs_blocked_by_cycles(items: &[SigmaItem]) -> Vec<usize> {
     let users = index_dependents(items.iter().map(|item| &item.part));
-    // Topological sort: parts still waiting at the end are in a cycle or depend on one.
     let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
     let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();
     while let Some(position) = ready.pop() {
@@ -159,8 +167,5 @@ pub(super) fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
         }
     }
 
-    for (item, _) in items.iter_mut().zip(waiting).filter(|(_, count)| *count > 0) {
-        let fault = RuleError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
-        item.part.set_unloadable(fault);
-    }
+    waiting
 }

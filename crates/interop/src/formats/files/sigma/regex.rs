@@ -83,46 +83,57 @@ enum Parenthesis {
 pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut rest = pattern.chars().peekable();
     let mut previous = PreviousToken::Nothing;
-    let mut is_start = true;
-
-    // `cost` is that of the innermost open group. The costs of the groups around it wait on this stack.
-    let mut outer_costs = Vec::<RegexCost>::new();
-    let mut cost = RegexCost::default();
+    let mut groups = GroupStack::default();
     let mut group_names = BTreeSet::new();
+    let mut is_start = true;
 
     // Remember each token, because a quantifier such as `*` applies to the one before it.
     while let Some(character) = rest.next() {
         previous = match character {
-            // A group's cost is summed separately, and counts as one item once the group closes.
             '(' => match parse_group_start(&mut rest, &mut group_names)? {
-                Parenthesis::Group if outer_costs.len() == NESTING_MAX => {
-                    return Err(Invalid("its groups are nested too deeply"));
-                }
-                Parenthesis::Group => {
-                    outer_costs.push(std::mem::take(&mut cost));
-                    PreviousToken::Nothing
-                }
+                Parenthesis::Group => groups.open_group()?,
                 Parenthesis::Flags if is_start => continue,
                 Parenthesis::Flags => return Err(Dialect("flags such as `(?i)` must come first")),
             },
-            ')' => {
-                let outer_cost = outer_costs.pop().ok_or(Invalid("a `)` has no `(`"))?;
-                PreviousToken::Item(std::mem::replace(&mut cost, outer_cost))
-            }
-            _ => parse_token(character, &mut rest, previous, &mut cost)?,
+            ')' => groups.close_group()?,
+            _ => parse_token(character, &mut rest, previous, &mut groups.innermost)?,
         };
 
         // Count a character, class or closed group once. A quantifier after it adds the repetitions.
         if let PreviousToken::Item(once) = previous {
-            cost.add(once);
+            groups.innermost.add(once);
         }
         is_start = false;
     }
 
-    if !outer_costs.is_empty() {
-        return Err(Invalid("a `(` is not closed"));
+    groups.into_total_cost()?.check_limits()
+}
+
+/// The costs of the open groups. Each is summed separately, and counts as one item once its group closes.
+#[derive(Default)]
+struct GroupStack {
+    innermost: RegexCost,
+    outer: Vec<RegexCost>,
+}
+
+impl GroupStack {
+    fn open_group(&mut self) -> Result<PreviousToken, SigmaRegexError> {
+        if self.outer.len() == NESTING_MAX {
+            return Err(Invalid("its groups are nested too deeply"));
+        }
+        self.outer.push(std::mem::take(&mut self.innermost));
+        Ok(PreviousToken::Nothing)
     }
-    cost.check_limits()
+
+    fn close_group(&mut self) -> Result<PreviousToken, SigmaRegexError> {
+        let outer_cost = self.outer.pop().ok_or(Invalid("a `)` has no `(`"))?;
+        Ok(PreviousToken::Item(std::mem::replace(&mut self.innermost, outer_cost)))
+    }
+
+    /// Fails if a group is still open.
+    fn into_total_cost(self) -> Result<RegexCost, SigmaRegexError> {
+        if self.outer.is_empty() { Ok(self.innermost) } else { Err(Invalid("a `(` is not closed")) }
+    }
 }
 
 /// Parses one token of a regular expression, other than a parenthesis, and returns its kind. `first` is its first

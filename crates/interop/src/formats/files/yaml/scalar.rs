@@ -41,19 +41,25 @@ pub(super) fn infer_type(text: &str) -> Result<Option<ScalarType>, &'static str>
         "<<" => ScalarType::Merge,
         _ if text.len() <= 5 && BOOLEANS.split(' ').any(|word| word == text) => ScalarType::Boolean,
         _ if !may_be_typed => ScalarType::String,
-        _ if NUMBER.as_ref().is_some_and(|number| number.is_match(text)) => {
-            let lacks_digits = ["0x", "0b"].contains(&text.trim_matches(['+', '-', '_']));
-            if lacks_digits || text.len() > DIGITS_MAX {
-                return Err("invalid number; put it in quotes");
-            }
-            ScalarType::Number
-        }
-        _ => match is_valid_timestamp(text) {
-            Some(true) => ScalarType::Date,
-            Some(false) => return Err("invalid date"),
-            None => ScalarType::String,
-        },
+        _ => infer_number_or_date_type(text)?,
     }))
+}
+
+/// Infers the type of a scalar that begins like a number. It is a string unless it has the form of a number or date.
+fn infer_number_or_date_type(text: &str) -> Result<ScalarType, &'static str> {
+    if NUMBER.as_ref().is_some_and(|number| number.is_match(text)) {
+        let lacks_digits = ["0x", "0b"].contains(&text.trim_matches(['+', '-', '_']));
+        if lacks_digits || text.len() > DIGITS_MAX {
+            return Err("invalid number; put it in quotes");
+        }
+        return Ok(ScalarType::Number);
+    }
+
+    match is_valid_timestamp(text) {
+        Some(true) => Ok(ScalarType::Date),
+        Some(false) => Err("invalid date"),
+        None => Ok(ScalarType::String),
+    }
 }
 
 pub(super) fn is_finite(number: &str) -> bool {

@@ -56,16 +56,23 @@ fn check_literals(code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
             ));
         }
 
-        let next =
-            code.get(position + 1).filter(|next| next.kind == YaraTokenKind::Word && next.start == token.range().end);
-        ensure(!is_regex || next.is_none(), at, "a regular expression needs a space after it")?;
+        let is_joined_to_word = is_directly_followed_by_word(token, code.get(position + 1));
+        ensure(!(is_regex && is_joined_to_word), at, "a regular expression needs a space after it")?;
 
-        let before = code.get(position.wrapping_sub(2)..position).unwrap_or_default();
-        let is_alphabet =
-            matches!(before, [word, bracket] if ["base64", "base64wide"].contains(&word.text) && bracket.text == "(");
-        ensure(!is_alphabet || !token.text.contains('\\'), at, "YARA-X does not allow escapes in a Base64 alphabet")?;
+        let is_escaped_alphabet = is_base64_alphabet(code, position) && token.text.contains('\\');
+        ensure(!is_escaped_alphabet, at, "YARA-X does not allow escapes in a Base64 alphabet")?;
     }
     Ok(())
+}
+
+fn is_directly_followed_by_word(token: &Token<'_>, next: Option<&Token<'_>>) -> bool {
+    next.is_some_and(|next| next.kind == YaraTokenKind::Word && next.start == token.range().end)
+}
+
+/// Whether the token at `position` is the argument of `base64(` or `base64wide(`.
+fn is_base64_alphabet(code: &[Token<'_>], position: usize) -> bool {
+    let before = code.get(position.wrapping_sub(2)..position).unwrap_or_default();
+    matches!(before, [word, bracket] if ["base64", "base64wide"].contains(&word.text) && bracket.text == "(")
 }
 
 /// The bytes that YARA's lexer keeps of a literal: a string without its escapes, and an expression as it is written.

@@ -72,17 +72,10 @@ impl CompiledSize {
             return Self { expanded, ..Self::from_code_bytes(5) };
         }
 
-        // YARA emits the item up to three times: before, inside and after the loop.
         let most = most.unwrap_or(COUNT_MAX);
-        let mut total = Self::default();
-        for is_emitted in [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1] {
-            if is_emitted {
-                total = total.concat(once);
-            }
-        }
-        if most > least {
-            total = total.add_branch();
-        }
+        let copies = std::iter::repeat_n(once, count_emitted_copies(least, most));
+        let total = copies.fold(Self::default(), Self::concat);
+        let total = if most > least { total.add_branch() } else { total };
         Self { expanded, ..total }
     }
 
@@ -93,6 +86,14 @@ impl CompiledSize {
         }
         ensure(self.jump <= CODE_BYTES_MAX && self.expanded <= EXPANDED_MAX, at, "the pattern is too large")
     }
+}
+
+/// YARA emits the item of `{least,most}` up to three times: before, inside and after its loop.
+fn count_emitted_copies(least: u32, most: u32) -> usize {
+    let is_before_loop = least > 0;
+    let is_inside_loop = most > least.saturating_add(1) || most > 2;
+    let is_after_loop = most > least || most > 1;
+    usize::from(is_before_loop) + usize::from(is_inside_loop) + usize::from(is_after_loop)
 }
 
 /// Checks an expression in a condition. `source` is the text of the rule.

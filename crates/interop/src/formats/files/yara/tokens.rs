@@ -75,3 +75,17 @@ fn quoted_length(rest: &str, quote: u8) -> usize {
     });
     end.map_or(rest.len(), |end| end + 2)
 }
+
+/// Returns the offsets from the start of the first token to the end of the last.
+pub(super) fn find_token_span(tokens: &[Token<'_>]) -> Range<usize> {
+    tokens.first().map_or(0, |first| first.start)..tokens.last().map_or(0, |last| last.range().end)
+}
+
+pub(super) fn tokens_after_condition_keyword<'c, 't>(code: &'c [Token<'t>]) -> &'c [Token<'t>] {
+    let keyword = code.windows(2).position(|pair| matches!(pair, [a, b] if a.text == "condition" && b.text == ":"));
+    keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default()
+}
+
+pub(super) fn code_tokens<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
+    tokenise(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
+}

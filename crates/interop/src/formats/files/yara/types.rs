@@ -6,6 +6,8 @@ use boreal_parser::expression::{
 };
 
 use super::error::{compile_error, ensure};
+use super::operators::{fold_constants, infer_result_type, is_usable_as_boolean, operands};
+use super::value_type::YaraType;
 use super::{lexical, modules, regex};
 use crate::formats::files::part::RuleError;
 use crate::values::labelling::escape_for_display;
@@ -14,72 +16,6 @@ use crate::values::labelling::escape_for_display;
 const DEPTH_MAX: usize = 400;
 /// YARA's limit on nested loops.
 const LOOPS_MAX: usize = 4;
-
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum YaraType {
-    /// An integer, with its value if constant.
-    Integer(Option<i64>),
-    Float,
-    Text,
-    Regex,
-    /// The result of a test. YARA's grammar allows it only where a truth value is wanted.
-    Boolean,
-    Rule,
-    /// A module's truth value, which is an integer in YARA and a boolean in YARA-X.
-    Flag,
-    /// A module, or a structure, array, dictionary or function of one, by its path.
-    Member(String),
-    /// An external variable, or anything in a module that a plain scanner lacks.
-    Unknown,
-}
-
-impl YaraType {
-    fn from_name(name: &str) -> Self {
-        match name {
-            "integer" => Self::Integer(None),
-            "float" => Self::Float,
-            "string" => Self::Text,
-            _ => Self::Flag,
-        }
-    }
-
-    fn from_member_path(path: String) -> Self {
-        modules::member_type_name(&path).map_or(Self::Member(path), Self::from_name)
-    }
-
-    fn describe(&self) -> String {
-        String::from(match self {
-            Self::Integer(_) => "an integer",
-            Self::Float => "a float",
-            Self::Text => "a string",
-            Self::Regex => "a regular expression",
-            Self::Boolean | Self::Rule | Self::Flag => "a boolean",
-            Self::Member(path) => return format!("`{path}`"),
-            Self::Unknown => "an external value",
-        })
-    }
-
-    const fn is_number_or_unknown(&self) -> bool {
-        matches!(self, Self::Integer(_) | Self::Float | Self::Unknown)
-    }
-
-    const fn is_text_or_unknown(&self) -> bool {
-        matches!(self, Self::Text | Self::Unknown)
-    }
-
-    /// Whether this type matches an argument's type letter in `modules.txt`.
-    const fn matches_type_letter(&self, letter: char) -> bool {
-        matches!(
-            (self, letter),
-            (Self::Integer(_), 'i')
-                | (Self::Float, 'f')
-                | (Self::Text, 's')
-                | (Self::Regex, 'r')
-                | (Self::Boolean | Self::Rule, 'b')
-                | (Self::Unknown, _)
-        )
-    }
-}
 
 /// Type-checks a condition. `source` is the rule's text; `resolve` gives the type of a non-loop name at an offset.
 pub(super) fn type_check_condition(
@@ -101,101 +37,13 @@ struct TypeChecker<'r> {
     depth: usize,
 }
 
-/// Returns the operands of an operator in a YARA condition: one for a unary operator such as `not a`, and two for a
-/// binary one such as `a + b`. Returns `None` for any other expression, including `and` and `or`.
-fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
-    match &expression.expr {
-        // `matches` counts as unary, because its right side is a fixed pattern and not an expression.
-        E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {
-            Some((&**operand, None))
-        }
-
-        E::Add(left, right)
-        | E::Sub(left, right)
-        | E::Mul(left, right)
-        | E::Div(left, right)
-        | E::Mod(left, right)
-        | E::BitwiseXor(left, right)
-        | E::BitwiseAnd(left, right)
-        | E::BitwiseOr(left, right)
-        | E::ShiftLeft(left, right)
-        | E::ShiftRight(left, right)
-        | E::Eq(left, right)
-        | E::NotEq(left, right)
-        | E::IEquals(left, right)
-        | E::Cmp { left, right, .. }
-        | E::Contains { haystack: left, needle: right, .. }
-        | E::StartsWith { expr: left, prefix: right, .. }
-        | E::EndsWith { expr: left, suffix: right, .. } => Some((&**left, Some(&**right))),
-
-        _ => None,
-    }
-}
-
-/// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
-fn infer_result_type(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
-    let are_numbers = left.is_number_or_unknown() && right.is_number_or_unknown();
-    let are_texts = left.is_text_or_unknown() && right.is_text_or_unknown();
-    let has = |wanted: &YaraType| left == wanted || right == wanted;
-    let is_whole = |it: &YaraType| matches!(it, YaraType::Integer(_) | YaraType::Flag | YaraType::Unknown);
-
-    let is_test = match operator {
-        E::Not(_) | E::Defined(_) => is_usable_as_boolean(left),
-        E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
-        E::NotEq(..) | E::Cmp { .. } => are_numbers || are_texts,
-        E::Matches(..) | E::IEquals(..) | E::Contains { .. } | E::StartsWith { .. } | E::EndsWith { .. } => are_texts,
-        _ if !are_numbers => return None,
-        E::Neg(_) | E::Add(..) | E::Sub(..) | E::Mul(..) | E::Div(..) if has(&YaraType::Float) => {
-            return Some(YaraType::Float);
-        }
-        _ if has(&YaraType::Float) => return None,
-        _ if has(&YaraType::Unknown) => return Some(YaraType::Unknown),
-        _ => return Some(YaraType::Integer(None)),
-    };
-    is_test.then_some(YaraType::Boolean)
-}
-
-/// Folds integer constants. Both compilers do so too, and reject a rule if it fails.
-fn fold_constants(
-    operator: &ExpressionKind,
-    left: Option<i64>,
-    right: Option<i64>,
-) -> Result<Option<i64>, &'static str> {
-    match (operator, left, right) {
-        (E::Div(..) | E::Mod(..), _, Some(0)) => Err("division by zero"),
-        (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => Err("a shift by a negative number"),
-        (_, Some(left), Some(right)) => evaluate_operator(operator, left, right).map(Some).ok_or("integer overflow"),
-        _ => Ok(None),
-    }
-}
-
-/// Applies an arithmetic or bitwise operator to integers. Returns `None` on overflow.
-fn evaluate_operator(operator: &ExpressionKind, left: i64, right: i64) -> Option<i64> {
-    let bits = u32::try_from(right).unwrap_or(u32::MAX);
-    match operator {
-        E::Neg(_) => left.checked_neg(),
-        E::Add(..) => left.checked_add(right),
-        E::Sub(..) => left.checked_sub(right),
-        E::Mul(..) => left.checked_mul(right),
-        E::Div(..) => left.checked_div(right),
-        E::Mod(..) => left.checked_rem(right),
-        E::ShiftLeft(..) => Some(left.checked_shl(bits).unwrap_or(0)),
-        E::ShiftRight(..) => Some(left.checked_shr(bits).unwrap_or(0)),
-        E::BitwiseAnd(..) => Some(left & right),
-        E::BitwiseOr(..) => Some(left | right),
-        E::BitwiseXor(..) => Some(left ^ right),
-
-        // Only the bitwise `~` is left.
-        _ => Some(!left),
-    }
-}
-
-const fn is_usable_as_boolean(found: &YaraType) -> bool {
-    !matches!(found, YaraType::Regex | YaraType::Member(_))
-}
-
 fn type_mismatch_error(expression: &Expression, wanted: &str, found: &YaraType) -> RuleError {
     compile_error(expression.span.start, format!("expected {wanted}, not {}", found.describe()))
+}
+
+fn operand_types_error(at: usize, left: &YaraType, right: Option<&YaraType>) -> RuleError {
+    let types: Vec<String> = std::iter::once(left).chain(right).map(YaraType::describe).collect();
+    compile_error(at, format!("the operator does not take {}", types.join(" and ")))
 }
 
 impl TypeChecker<'_> {
@@ -236,16 +84,15 @@ impl TypeChecker<'_> {
         if let ExpressionKind::Matches(_, pattern) = kind {
             regex::check_condition_regex(pattern, self.source)?;
         }
-        match (infer_result_type(kind, left, right.unwrap_or(left)), left, right.unwrap_or(left)) {
-            (Some(YaraType::Integer(_)), YaraType::Integer(left), YaraType::Integer(right)) => {
-                fold_constants(kind, *left, *right).map(YaraType::Integer).map_err(|cause| compile_error(at, cause))
-            }
-            (Some(found), ..) => Ok(found),
-            (None, ..) => {
-                let types: Vec<String> = std::iter::once(left).chain(right).map(YaraType::describe).collect();
-                Err(compile_error(at, format!("the operator does not take {}", types.join(" and "))))
-            }
+
+        let second = right.unwrap_or(left);
+        let result = infer_result_type(kind, left, second).ok_or_else(|| operand_types_error(at, left, right))?;
+        if let (YaraType::Integer(_), YaraType::Integer(left), YaraType::Integer(right)) = (&result, left, second) {
+            return fold_constants(kind, *left, *right)
+                .map(YaraType::Integer)
+                .map_err(|cause| compile_error(at, cause));
         }
+        Ok(result)
     }
 
     /// Checks an expression in a YARA condition that is not a unary or binary operation, and returns its type. An

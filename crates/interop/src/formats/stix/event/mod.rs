@@ -211,9 +211,7 @@ impl<'e> StixObjectWriter<'e> {
 
     fn write_indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {
         let mut indicator = self.build_attribute_properties("indicator", attribute);
-        let valid_from = read_time_field(attribute, "first_seen")
-            .or_else(|| read_time_field(attribute, "timestamp"))
-            .unwrap_or_default();
+        let valid_from = read_first_seen_or_timestamp(attribute);
         // A detection rule's text is not suitable as a name.
         let value = field_as_text(attribute, "value");
         let plain = || plain_value(&field_as_text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
@@ -239,9 +237,7 @@ impl<'e> StixObjectWriter<'e> {
             ("object_marking_refs", observation.get("object_marking_refs").cloned().unwrap_or_default()),
         ]));
 
-        let first = read_time_field(attribute, "first_seen")
-            .or_else(|| read_time_field(attribute, "timestamp"))
-            .unwrap_or_default();
+        let first = read_first_seen_or_timestamp(attribute);
         let last = read_time_field(attribute, "last_seen").unwrap_or(first).max(first);
         observation.extend(build_object([
             ("first_observed", format_stix_time(first)),
@@ -319,6 +315,10 @@ impl<'e> StixObjectWriter<'e> {
         self.definitions.insert(marking.clone(), written.labels.object_marking_refs.clone());
         written.labels.object_marking_refs
     }
+}
+
+fn read_first_seen_or_timestamp(attribute: &Fields) -> jiff::Timestamp {
+    read_time_field(attribute, "first_seen").or_else(|| read_time_field(attribute, "timestamp")).unwrap_or_default()
 }
 
 /// Lists an element's tags, after the fields for which STIX has no property, as MISP's own converter writes them.

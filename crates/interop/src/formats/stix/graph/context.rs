@@ -123,9 +123,9 @@ impl<'g> MarkingContext<'g> {
 
         // The document may have its own version of this object. Stricter markings of single properties carry over to
         // that version, unless it is newer, or the stored one has another owner or its marking is ignored.
-        let is_version = self.own.versions(&node.uuid).next().is_some();
-        let is_superseded = is_version && self.own.versions(&node.uuid).all(|version| version.modified > node.modified);
-        if is_version && !is_superseded && !node.is_definition() && !is_foreign && !ignored.marking {
+        let is_superseded = self.has_only_newer_versions(node);
+        let is_current_version = self.own.versions(&node.uuid).next().is_some() && !is_superseded;
+        if is_current_version && !node.is_definition() && !is_foreign && !ignored.marking {
             self.add_property_markings(node, units_of_node(), trust);
         }
 
@@ -153,6 +153,12 @@ impl<'g> MarkingContext<'g> {
             Some(json) => self.stored.objects.push(StoredObject { json, floor, has_publisher_label, is_foreign }),
             None => self.add_outline(node),
         }
+    }
+
+    /// Whether the document has the stored object too, and only in later versions.
+    fn has_only_newer_versions(&self, node: &Node) -> bool {
+        let mut versions = self.own.versions(&node.uuid).peekable();
+        versions.peek().is_some() && versions.all(|version| version.modified > node.modified)
     }
 
     /// Updates which of the document's indicators count as corrected. A foreign object corrects none.
@@ -297,13 +303,7 @@ impl<'g> MarkingContext<'g> {
     /// Fails if a merged marking exceeds its size limits.
     pub fn restrict_dependents(&self, document: &[u8], parsed: &mut ParsedObject) -> Result<(), ParseError> {
         if !self.property_markings.is_empty() {
-            let graph = Graph::of(&parsed.object.units);
-            parsed.object.units.change(|unit| {
-                let Some(id) = graph.find_node_for_unit(unit).map(|node| node.uuid) else { return };
-                let floors =
-                    original_fields(unit).filter_map(|field| self.property_markings.get(&(id, hash_field(field))));
-                unit.marking = floors.fold(unit.marking.clone(), |all, floor| merge_strictest(&all, floor));
-            });
+            self.apply_property_markings(&mut parsed.object.units);
         }
 
         // Fast path: without restrictions, stored objects or skipped objects, the document need not be parsed again.
@@ -314,6 +314,16 @@ impl<'g> MarkingContext<'g> {
             return references::restrict_dependent_units(&mut parsed.object.units);
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
+    }
+
+    /// Makes each unit at least as strict as its fields are in other versions of their object.
+    fn apply_property_markings(&self, units: &mut Units) {
+        let graph = Graph::of(units);
+        units.change(|unit| {
+            let Some(id) = graph.find_node_for_unit(unit).map(|node| node.uuid) else { return };
+            let floors = original_fields(unit).filter_map(|field| self.property_markings.get(&(id, hash_field(field))));
+            unit.marking = floors.fold(unit.marking.clone(), |all, floor| merge_strictest(&all, floor));
+        });
     }
 }
 

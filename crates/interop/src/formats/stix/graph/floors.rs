@@ -15,14 +15,7 @@ use crate::values::json::is_derived;
 pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     let Some(strictest) = before.markings().cloned().reduce(|all, marking| all.merge(&marking)) else { return };
 
-    let graph = Graph::of(before);
-    let mut floors = HashMap::<(u64, u64), Marking>::new();
-    for unit in before.iter() {
-        for field in field_digests(&graph, &unit) {
-            let floor = floors.entry(field).or_insert_with(|| unit.marking.clone());
-            *floor = floor.merge(&unit.marking);
-        }
-    }
+    let floors = index_markings_by_field(before);
 
     let graph = Graph::of(&after.units);
     let mut container = None::<Marking>;
@@ -35,6 +28,19 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     if let Some(container) = container {
         after.marking = after.marking.merge(&container);
     }
+}
+
+/// The strictest marking of each field, by its object and field digests.
+fn index_markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
+    let graph = Graph::of(units);
+    let mut floors = HashMap::<(u64, u64), Marking>::new();
+    for unit in units.iter() {
+        for field in field_digests(&graph, &unit) {
+            let floor = floors.entry(field).or_insert_with(|| unit.marking.clone());
+            *floor = floor.merge(&unit.marking);
+        }
+    }
+    floors
 }
 
 /// The object and field digests of a unit. A derived unit uses only its first field, as siblings share the others.

@@ -80,6 +80,12 @@ impl Link {
     pub fn to_namers(id: ObjectUuid) -> impl Iterator<Item = Self> {
         IndexedMarkingClass::all().map(move |class| Self { id, relation: Relation::Names(class) })
     }
+
+    /// The links to the versions of an object that may tighten a reference of this class, received ones included.
+    fn list_possibly_stricter_versions(id: ObjectUuid, reference: IndexedMarkingClass) -> impl Iterator<Item = Self> {
+        let stricter = IndexedMarkingClass::all().filter(move |class| class.may_tighten(reference));
+        stricter.map(Relation::Has).chain([Relation::Received]).map(move |relation| Self { id, relation })
+    }
 }
 
 impl Graph {
@@ -147,10 +153,7 @@ impl Graph {
             }
 
             for (id, marking) in node.references.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
-                let stricter = IndexedMarkingClass::all()
-                    .filter(|class| class.may_tighten(IndexedMarkingClass::of(marking)))
-                    .map(Relation::Has);
-                links.extend(stricter.chain([Relation::Received]).map(|relation| Link { id: *id, relation }));
+                links.extend(Link::list_possibly_stricter_versions(*id, IndexedMarkingClass::of(marking)));
             }
         }
         links
@@ -180,23 +183,27 @@ impl Node {
         let mut links = self.list_version_links(class);
 
         // The objects that refer to it, if their markings may be weaker.
-        let weaker_classes = || {
-            IndexedMarkingClass::all().filter(|other| *other == IndexedMarkingClass::Open || class.may_tighten(*other))
-        };
         if !is_marking_known {
-            links.extend(weaker_classes().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
+            links.extend(
+                list_affected_classes(class).map(|other| Link { id: self.uuid, relation: Relation::Names(other) }),
+            );
         }
 
-        // The objects that it refers to: its victim under any marking, and weaker ones if it can restrict them. That
-        // holds for its members and, if it is explicitly restricted, for all but its creator.
+        // The objects that it refers to: its victim under any marking, and weaker ones if it can restrict them.
         for id in self.references.keys() {
             if self.victim == Some(*id) {
                 links.extend(Link::to_versions(*id));
-            } else if self.governed_ids.contains(id) || (self.is_explicitly_restricted() && self.creator != Some(*id)) {
-                links.extend(weaker_classes().map(|other| Link { id: *id, relation: Relation::Has(other) }));
+            } else if self.can_restrict_target(id) {
+                links
+                    .extend(list_affected_classes(class).map(|other| Link { id: *id, relation: Relation::Has(other) }));
             }
         }
         links
+    }
+
+    /// An object can restrict its members and, if it is explicitly restricted, all that it refers to but its creator.
+    fn can_restrict_target(&self, id: &ObjectUuid) -> bool {
+        self.governed_ids.contains(id) || (self.is_explicitly_restricted() && self.creator != Some(*id))
     }
 
     /// The links to this object's other versions. One under the same plain TLP cannot be affected, except by a
@@ -255,6 +262,11 @@ impl Node {
         let own_licences = HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
         is_stricter_or_finalises_target(&self.marking, &add_limits(&other.marking, own_licences))
     }
+}
+
+/// The classes whose markings one of `class` may change: provisional ones, and those that may be weaker.
+fn list_affected_classes(class: IndexedMarkingClass) -> impl Iterator<Item = IndexedMarkingClass> {
+    IndexedMarkingClass::all().filter(move |other| *other == IndexedMarkingClass::Open || class.may_tighten(*other))
 }
 
 /// Whether `source` is stricter than `target` in some respect, or is final while `target` is provisional.

@@ -187,24 +187,25 @@ pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeS
     let document = StixDocument::from_json(&value).ok()?;
     let header = Some(document.read_header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
 
+    let positions = find_positions_resembling_labelled(&document, &header.labelled);
+    (!positions.is_empty()).then_some((header.uuid, ObjectVersion(header.version?), positions))
+}
+
+/// Finds the objects outside `labelled` whose last marking is the same TLP definition as that of one inside it.
+fn find_positions_resembling_labelled(document: &StixDocument<'_, '_>, labelled: &BTreeSet<String>) -> BTreeSet<u32> {
     let mut labels = BTreeSet::new();
     let mut others = Vec::new();
     for (position, object) in (0..).zip(document.objects()) {
-        let Some(last) =
-            read_string_list(&object, "object_marking_refs").pop().filter(|id| tlp_for_definition_id(id).is_some())
-        else {
-            continue;
-        };
-        if read_text(&object, "id").is_some_and(|id| header.labelled.contains(&*id)) {
+        let last = read_string_list(&object, "object_marking_refs").pop();
+        let Some(last) = last.filter(|id| tlp_for_definition_id(id).is_some()) else { continue };
+        if read_text(&object, "id").is_some_and(|id| labelled.contains(&*id)) {
             labels.insert(last);
         } else {
             others.push((position, last));
         }
     }
 
-    let positions: BTreeSet<u32> =
-        others.into_iter().filter(|(_, last)| labels.contains(last)).map(|(at, _)| at).collect();
-    (!positions.is_empty()).then_some((header.uuid, ObjectVersion(header.version?), positions))
+    others.into_iter().filter(|(_, last)| labels.contains(last)).map(|(at, _)| at).collect()
 }
 
 pub(super) fn is_content_id(id: &str) -> bool {

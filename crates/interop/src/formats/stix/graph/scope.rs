@@ -154,21 +154,30 @@ impl<'g> InheritanceScope<'g> {
         }
 
         if self.own.versions.contains_key(&node.uuid) {
-            // A stored relationship may be strict only because of its source or target, so it is treated like a reusable object.
-            let is_independent = (graph.is_reusable(node) || node.type_name() == "relationship")
-                && self.own.independent_ids().contains(&node.uuid);
-            let marking = (is_independent
-                || (self.is_reassessing && !graph.has_bundle_marking && !node.is_definition()))
-                && graph.is_raised(node, units);
+            let marking = self.should_ignore_stored_marking(graph, node, units);
             return Some(IgnoredParts { marking, ..IgnoredParts::default() });
         }
 
         let references =
             BTreeSet::from_iter(node.references.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
-        let is_related = node.is_definition()
+        let is_needed = references.is_empty() || self.is_related_apart_from(node, &references);
+        is_needed.then_some(IgnoredParts { marking: false, references })
+    }
+
+    /// Whether another copy of one of the document's objects is stricter than it states, for reasons that do not apply here.
+    fn should_ignore_stored_marking(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
+        // A stored relationship may be strict only because of its source or target, so it is treated like a reusable object.
+        let is_reusable = graph.is_reusable(node) || node.type_name() == "relationship";
+        let is_independent = is_reusable && self.own.independent_ids().contains(&node.uuid);
+        let is_reassessed = self.is_reassessing && !graph.has_bundle_marking && !node.is_definition();
+        (is_independent || is_reassessed) && graph.is_raised(node, units)
+    }
+
+    /// Whether a stored object still concerns the document without its references to the `ignored` ids.
+    fn is_related_apart_from(&self, node: &Node, ignored: &BTreeSet<ObjectUuid>) -> bool {
+        node.is_definition()
             || self.own.referrers.contains_key(&node.uuid)
-            || node.references.keys().any(|id| self.own.versions.contains_key(id) && !references.contains(id));
-        (is_related || references.is_empty()).then_some(IgnoredParts { marking: false, references })
+            || node.references.keys().any(|id| self.own.versions.contains_key(id) && !ignored.contains(id))
     }
 
     /// Whether to ignore a stored copy: it only inherited its marking, and this or another document marks the object itself.
