@@ -331,17 +331,20 @@ pub struct PlannedPublish {
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub store_unreleased: bool,
-    /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
+    /// Hubs that hold an earlier version and get nothing of this one. Known after `attach_supersession_preview` or
+    /// [`execute_plans`].
     pub earlier_holders: Vec<EarlierVersionHolders>,
-    /// A restore has lost the record of who got an earlier release. Known together with `earlier`.
+    /// A restore has lost the record of who got an earlier release. Known together with `earlier_holders`.
     pub(crate) has_unknown_holders: bool,
-    /// Hubs that have more of this same version than the plan gives them. Known together with `earlier`.
+    /// Hubs that have more of this same version than the plan gives them. Known together with `earlier_holders`.
     pub(crate) remaining_holders: BTreeSet<HubId>,
-    /// The earlier views that end whether or not this version arrives. Known after `preview` or [`execute`].
+    /// The earlier views that end whether or not this version arrives. Known after `attach_supersession_preview` or
+    /// [`execute_plans`].
     pub(crate) superseded: Option<Box<SupersededViews>>,
     /// Set if it has a direct view whose openings could not be journaled.
     pub(crate) has_unjournaled_openings: bool,
-    /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after `preview`.
+    /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after
+    /// `attach_supersession_preview`.
     pub(crate) is_kept_here: bool,
 }
 

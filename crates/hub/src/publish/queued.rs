@@ -88,14 +88,7 @@ impl Publisher {
         let is_numbering_stable = self.log.writer.status().gate_open;
 
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut index = match indexes.remove(&hub.id) {
-                Some(cached) if is_numbering_stable => cached,
-                _ => outbox::OutboxIndex::default(),
-            };
-            let deliveries = index.list_object_deliveries(&self.log, &hub.id)?;
-            if is_numbering_stable {
-                indexes.insert(hub.id, index);
-            }
+            let deliveries = self.list_deliveries_with_cache(&mut indexes, hub.id, is_numbering_stable)?;
 
             // Group the hub's objects by the reason why they wait.
             for (object, delivery) in deliveries {
@@ -108,6 +101,24 @@ impl Publisher {
             }
         }
         Ok(waiting.into_values().collect())
+    }
+
+    /// Lists the deliveries in a hub's outbox. Its cached index is kept only while their numbering is stable.
+    fn list_deliveries_with_cache(
+        &self,
+        indexes: &mut BTreeMap<HubId, outbox::OutboxIndex>,
+        hub: HubId,
+        is_numbering_stable: bool,
+    ) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
+        let cached = indexes.remove(&hub);
+        if !is_numbering_stable {
+            return outbox::OutboxIndex::default().list_object_deliveries(&self.log, &hub);
+        }
+
+        let mut index = cached.unwrap_or_default();
+        let deliveries = index.list_object_deliveries(&self.log, &hub)?;
+        indexes.insert(hub, index);
+        Ok(deliveries)
     }
 
     /// The recipients that have not acknowledged the direct delivery of some version of an object.

@@ -97,7 +97,8 @@ impl Publisher {
             .await
     }
 
-    /// Runs a file through intake, and records the resulting amendments in `parameters`.
+    /// Runs a file through intake, and returns it with `parameters` plus the resulting amendments and pinned
+    /// inputs.
     pub async fn run_intake(
         self: &Arc<Self>,
         bytes: Vec<u8>,

@@ -187,13 +187,17 @@ impl SentView {
         let current_plan = planner.plan_object(ParsedObject { object, warnings: Vec::new() }, &parameters)?.plan;
         let Some(view) = current_plan.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
 
-        let is_covered = |unit: &u32| {
-            let before = self.plan.obligations.get(unit);
-            view.units.binary_search(unit).is_ok()
-                && view.obligations.get(unit).is_none_or(|duties| before.is_some_and(|before| duties.is_subset(before)))
-        };
         let lacks_approval = current_plan.audit.needs_second_person() && self.table.approval.is_none();
-        Ok(!lacks_approval && self.plan.units.iter().all(is_covered))
+        Ok(!lacks_approval && self.plan.units.iter().all(|unit| self.is_unit_covered_by(*unit, view)))
+    }
+
+    /// Whether `view` has a unit of this view, without any further obligation.
+    fn is_unit_covered_by(&self, unit: u32, view: &PlannedView) -> bool {
+        if view.units.binary_search(&unit).is_err() {
+            return false;
+        }
+        let Some(obligations) = view.obligations.get(&unit) else { return true };
+        self.plan.obligations.get(&unit).is_some_and(|before| obligations.is_subset(before))
     }
 }
 

@@ -147,9 +147,7 @@ fn find_log_changes(
     let (records, has_versions) = load_and_check_own_records(service, planned)?;
 
     // A file that differs only in formatting is a repeat too: take over the stored digest, and look again.
-    let is_from_document = planned.foreign.is_none() && planned.history.is_none();
-    let may_be_reformatted = has_versions && previous.is_none() && !releases_nothing && is_from_document;
-    if may_be_reformatted && adopt_stored_digest(service, &mut planned.parsed.object)? {
+    if has_versions && previous.is_none() && adopt_digest_if_reformatted(service, planned)? {
         previous = find_previous_publish(service, planned)?;
     }
 
@@ -162,15 +160,35 @@ fn find_log_changes(
         planned.remaining_holders = repeat::find_remaining_holders(service, planned)?;
     }
 
-    // A repeat is delivered again, and needs a new release if its old messages cannot be reused. This is only for
-    // the newest version: a restored recipient must not get an outdated one without its successor.
-    let is_newest = records.iter().all(|record| record.object.version <= planned.plan.version);
-    let is_released_again = previous.is_some() && is_newest && !redelivery::requeue_planned_views(service, planned)?;
+    // A repeat is delivered again, and needs a new release if its old messages cannot be reused.
+    let is_released_again = previous.is_some() && !redeliver_if_newest(service, planned, &records)?;
 
     // A version that goes to nobody is logged only if this hub has to store it.
     let logs_version =
         if releases_nothing { supersession.stores_version } else { previous.is_none() || is_released_again };
     Ok(LogChanges { previous, has_versions, logs_version, is_released_again, notices: supersession.notices })
+}
+
+/// Takes over the stored digest if a file to be released differs only in formatting. Returns whether it did.
+fn adopt_digest_if_reformatted(service: &Publisher, planned: &mut PlannedPublish) -> Result<bool, PublishError> {
+    let is_from_document = planned.foreign.is_none() && planned.history.is_none();
+    if planned.plan.releases_nothing() || !is_from_document {
+        return Ok(false);
+    }
+    adopt_stored_digest(service, &mut planned.parsed.object)
+}
+
+/// Queues the direct views of a repeated publish again. Returns `false` if that takes a new release.
+fn redeliver_if_newest(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    own_records: &[ObjectRecord],
+) -> Result<bool, PublishError> {
+    // A restored recipient must not get an outdated version without its successor.
+    if own_records.iter().any(|record| record.object.version > planned.plan.version) {
+        return Ok(true);
+    }
+    Ok(redelivery::requeue_planned_views(service, planned)?)
 }
 
 /// Returns this hub's records of an object, and whether any hub's are stored. Fails if they bar the plan.

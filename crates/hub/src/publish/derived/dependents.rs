@@ -71,8 +71,7 @@ pub(crate) fn find_transitive_dependents(
     while let Some(uuid) = inputs.pop() {
         for dependent in find_direct_dependents(service, &uuid)? {
             let object = dependent.record.object;
-            let served = service.catalog.current_version(&object.uuid)?.live();
-            if served.is_none_or(|served| served.object.version != object.version) {
+            if !is_version_served(service, &object)? {
                 continue;
             }
 
@@ -83,6 +82,12 @@ pub(crate) fn find_transitive_dependents(
         }
     }
     Ok(found)
+}
+
+/// Whether this version is the live one of its object.
+fn is_version_served(service: &Publisher, object: &ObjectRef) -> Result<bool, StoreError> {
+    let served = service.catalog.current_version(&object.uuid)?.live();
+    Ok(served.is_some_and(|served| served.object.version == object.version))
 }
 
 /// The stored versions that are derived from any version of an object, later ones first.

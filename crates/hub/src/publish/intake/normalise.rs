@@ -100,9 +100,7 @@ pub(in crate::publish) fn screen_and_identify_edition(
     let erased_values = service.suppressions.suppressed_values();
     let screener = service.suppressions.start_screening()?.map(RefCell::new);
 
-    // The parser's callback can neither fail nor mutate, so it leaves its findings in these cells.
-    let withdrawn = RefCell::new(BTreeSet::new());
-    let failure = Cell::new(None);
+    let findings = WithdrawalFindings::default();
     let is_erased = |text: &str| {
         if !erased_values.is_empty() && erased_values.is_in_content(text) {
             return true;
@@ -110,25 +108,45 @@ pub(in crate::publish) fn screen_and_identify_edition(
 
         // Other hubs' erasures are known here only through their withdrawals.
         let Some(screener) = &screener else { return false };
-        match screener.borrow_mut().find_withdrawal_of_cell(text) {
-            Ok(None) => return false,
-            Ok(Some(object)) => {
-                withdrawn.borrow_mut().insert(object);
-            }
-            Err(error) => failure.set(Some(error)),
-        }
-        true
+        findings.record_lookup(screener.borrow_mut().find_withdrawal_of_cell(text))
     };
 
-    // Build the edition. If a lookup failed inside the callback, the result is unreliable, so fail now.
     let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
-    if let Some(error) = failure.take() {
-        return Err(error.into());
-    }
+    let withdrawn = findings.into_result()?;
 
     let edition = edition
         .ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))?;
-    Ok(ScreenedEdition { edition, withdrawn: withdrawn.into_inner() })
+    Ok(ScreenedEdition { edition, withdrawn })
+}
+
+/// The withdrawals that the values of a list match. It uses cells, because the parser's callback can neither fail
+/// nor mutate.
+#[derive(Default)]
+struct WithdrawalFindings {
+    withdrawn: RefCell<BTreeSet<ObjectUuid>>,
+    failure: Cell<Option<StoreError>>,
+}
+
+impl WithdrawalFindings {
+    /// Records the lookup of one value. Returns whether the value must be left out.
+    fn record_lookup(&self, lookup: Result<Option<ObjectUuid>, StoreError>) -> bool {
+        match lookup {
+            Ok(None) => return false,
+            Ok(Some(object)) => {
+                self.withdrawn.borrow_mut().insert(object);
+            }
+            Err(error) => self.failure.set(Some(error)),
+        }
+        true
+    }
+
+    /// The withdrawn objects, unless a failed lookup has made them unreliable.
+    fn into_result(self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        match self.failure.into_inner() {
+            Some(error) => Err(error),
+            None => Ok(self.withdrawn.into_inner()),
+        }
+    }
 }
 
 /// Normalises a document, and writes the operator's label, distribution and a version into each event that needs
@@ -264,20 +282,20 @@ fn assign_version_by_content(
     // Fingerprint the content together with the publisher's overrides: changing either makes a new version.
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
     let last_assigned = load_assigned_version(service, uuid)?;
-    let (newest_stored, is_outdated) = newest_version_and_renumber_flag(service, uuid, options)?;
+    let newest = NewestVersion::load(service, uuid, options)?;
 
-    // The same content keeps its number, if that is not published yet, or is the newest and not outdated.
-    if let Some((version, assigned_digest)) = &last_assigned {
-        let is_current = Some(*version) > newest_stored || (Some(*version) == newest_stored && !is_outdated);
-        // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
-        let is_usable = is_current && !service.suppressions.is_allowed(uuid, ObjectVersion(*version));
-        if is_usable && *assigned_digest == digest {
-            return Ok(ObjectVersion(*version));
-        }
+    // The same content keeps its number. But a withdrawn version is never released again, so content that an
+    // operator has since allowed needs a new one.
+    if let Some((version, assigned_digest)) = &last_assigned
+        && newest.allows_reuse_of(*version)
+        && !service.suppressions.is_allowed(uuid, ObjectVersion(*version))
+        && *assigned_digest == digest
+    {
+        return Ok(ObjectVersion(*version));
     }
 
     // Otherwise take the current time, but stay above every earlier version.
-    let last = newest_stored.max(last_assigned.map(|(version, _)| version));
+    let last = newest.number.max(last_assigned.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
 
     // Remember the choice: the version as 8 bytes, followed by the fingerprint.
@@ -285,16 +303,27 @@ fn assign_version_by_content(
     Ok(ObjectVersion(version))
 }
 
-/// The number of the newest local version, and whether even unchanged content needs a later one.
-fn newest_version_and_renumber_flag(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    options: IntakeOptions,
-) -> Result<(Option<u64>, bool), StoreError> {
-    let Some(record) = own_versions(&service.catalog, uuid)?.pop() else { return Ok((None, false)) };
-    let is_unmarked = lacks_marking(service, &record, options)?;
-    let is_due = needs_renewal(service, &record)?;
-    Ok((Some(record.object.version.0), is_unmarked || is_due))
+/// The newest local version of an object.
+#[derive(Default)]
+struct NewestVersion {
+    /// `None` if no version is stored.
+    number: Option<u64>,
+    /// Even unchanged content needs a later version.
+    is_outdated: bool,
+}
+
+impl NewestVersion {
+    fn load(service: &Publisher, uuid: &ObjectUuid, options: IntakeOptions) -> Result<Self, StoreError> {
+        let Some(record) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Self::default()) };
+        let is_unmarked = lacks_marking(service, &record, options)?;
+        let is_due = needs_renewal(service, &record)?;
+        Ok(Self { number: Some(record.object.version.0), is_outdated: is_unmarked || is_due })
+    }
+
+    /// Whether an assigned number is not published yet, or is the newest and not outdated.
+    fn allows_reuse_of(&self, assigned: u64) -> bool {
+        Some(assigned) > self.number || (Some(assigned) == self.number && !self.is_outdated)
+    }
 }
 
 /// Whether the options ask for a marking that a stored version does not have.

@@ -125,6 +125,15 @@ impl Remedies {
         }
         None
     }
+
+    /// Suggests `--to` if an event with this label goes only to named hubs.
+    fn suggest_recipients(&mut self, label: Option<Tlp>) {
+        if let Some(label) = label
+            && label > Tlp::Green
+        {
+            self.add_remedy(&format!("{label} goes only to hubs that you name"), "--to HUB");
+        }
+    }
 }
 
 /// Explains to a publisher why no hub would get their event, and suggests a command that would share it. For
@@ -137,9 +146,7 @@ fn explain_handling(
     stated: Option<Tlp>,
 ) -> ReleaseObstacle {
     let marking = &planned.parsed.object.marking;
-    let is_red = stated == Some(Tlp::Red);
-    // TLP:RED goes only to named hubs, so a group does not count for it.
-    let is_addressed = !parameters.addressing.to.is_empty() || (!parameters.addressing.groups.is_empty() && !is_red);
+    let is_addressed = has_eligible_recipients(parameters, stated);
     let needs_label = stated.is_none() && !is_addressed;
 
     // Would a label help?
@@ -157,11 +164,8 @@ fn explain_handling(
     }
 
     // Would naming the recipients?
-    if let Some(label) = label
-        && label > Tlp::Green
-        && !is_addressed
-    {
-        remedies.add_remedy(&format!("{label} goes only to hubs that you name"), "--to HUB");
+    if !is_addressed {
+        remedies.suggest_recipients(label);
     }
 
     // If no option would help, quote the rules that withheld it.
@@ -174,9 +178,15 @@ fn explain_handling(
         command: Some(remedies.format_command(event)),
 
         // For TLP:RED, the distribution is not reported as something that the operator can override.
-        distribution: if is_red { None } else { blocking_distribution },
+        distribution: if stated == Some(Tlp::Red) { None } else { blocking_distribution },
         stated,
     }
+}
+
+/// Whether a request names hubs or groups. TLP:RED goes only to named hubs, so a group does not count for it.
+fn has_eligible_recipients(parameters: &PublishParameters, stated: Option<Tlp>) -> bool {
+    let addressing = &parameters.addressing;
+    !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red))
 }
 
 /// The MISP distribution of an event, if that keeps it at this hub.

@@ -40,23 +40,28 @@ impl PublishLeaf {
 
         let mut leaves = Vec::new();
         for (index, opening) in service.store.logs.openings(log, LeafIndex(first), count)? {
-            let reference = |uuid, version| ObjectRef { uuid, version, log: *log, index };
             if index.0 >= range.end {
                 break;
             }
-
-            if let Ok(release) = ReleaseShare::decode(&opening.share) {
-                // Each view adds at most two leaves after the RELEASE: its own, and a key grant.
-                if index.0 + 2 * u64::from(release.views) >= range.start {
-                    leaves.push(Self::Release(reference(release.uuid, release.version)));
-                }
-            } else if range.contains(&index.0)
-                && let Ok(view) = PublishShare::from_bytes(&opening.share)
-            {
-                leaves.push(Self::View(reference(view.uuid, view.version)));
-            }
+            leaves.extend(Self::decode_if_reaching(log, index, &opening.share, range.start));
         }
         Ok(leaves)
+    }
+
+    /// Decodes a leaf's share, if it is a release or a view that reaches the index `start` or comes after it.
+    fn decode_if_reaching(log: &LogId, index: LeafIndex, share: &[u8], start: u64) -> Option<Self> {
+        if let Ok(release) = ReleaseShare::decode(share) {
+            // Each view adds at most two leaves after the RELEASE: its own, and a key grant.
+            let last = index.0 + 2 * u64::from(release.views);
+            let object = ObjectRef { uuid: release.uuid, version: release.version, log: *log, index };
+            return (last >= start).then_some(Self::Release(object));
+        }
+
+        if index.0 < start {
+            return None;
+        }
+        let view = PublishShare::from_bytes(share).ok()?;
+        Some(Self::View(ObjectRef { uuid: view.uuid, version: view.version, log: *log, index }))
     }
 
     pub(crate) fn object(&self) -> &ObjectRef {

@@ -1,4 +1,4 @@
-//! What [`republish`](crate::publish::republish) would do after a publish, worked out without storing anything.
+//! What [`republish`](crate::publish::revise::republish) would do after a publish, worked out without storing anything.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;

@@ -77,14 +77,20 @@ impl NextVersion {
         self.change >= MarkingChange::Stricter || (self.change == MarkingChange::Wider && !self.is_kept)
     }
 
-    pub(crate) fn describe_effects(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
+    /// What publishing this version now would do to the stored one.
+    fn classify_effect(&self, service: &Publisher) -> RepublishEffect {
         let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.check_may_log_release().is_err();
-        let effect = match self.change {
+        match self.change {
             MarkingChange::None | MarkingChange::Wider => RepublishEffect::Released,
             _ if is_blocked => RepublishEffect::Recalled,
             MarkingChange::Stricter => RepublishEffect::Restricted,
             MarkingChange::Mixed => RepublishEffect::Changed,
-        };
+        }
+    }
+
+    /// Describes what publishing this version would change and withdraw. A recalled one is planned for nobody.
+    pub(crate) fn describe_effects(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
+        let effect = self.classify_effect(service);
 
         let mut recalled = match effect {
             RepublishEffect::Recalled => {

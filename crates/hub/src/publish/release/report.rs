@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_policy::plan::HubPlan;
 use cresset_policy::plan::file::PlannedObject;
 use cresset_policy::{DeliveryMode, Engine, ReleaseAudit};
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::AppendResponse;
@@ -17,7 +17,7 @@ use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::hold::queue::HeldPublish;
-use crate::publish::queued::QueueReason;
+use crate::publish::queued::{QueueReason, QueuedRecipient};
 use crate::publish::response::{
     DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
     NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
@@ -345,17 +345,26 @@ fn describe_published_object(
     let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };
 
     if append.state == LeafState::Repeated {
-        // A hub that is away now may have fetched an announced view the first time.
-        let is_direct = object.views.iter().any(|view| view.direct);
-        object.queued = if is_direct {
-            service.find_unacknowledged_recipients(&published.planned.plan.object)?
-        } else {
-            Vec::new()
-        };
-        // Direct views have just been queued again. As in a first publish, that is no news for a connected hub.
-        object.queued.retain(|hub| hub.reason != QueueReason::Sending);
+        object.queued = find_queued_after_repeat(service, &published.planned.plan.object, &object.views)?;
     }
     Ok(object)
+}
+
+/// The recipients that are known to lack an object that was published again.
+fn find_queued_after_repeat(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    views: &[PublishedView],
+) -> Result<Vec<QueuedRecipient>, ServiceError> {
+    // A hub that is away now may have fetched an announced view the first time.
+    if !views.iter().any(|view| view.direct) {
+        return Ok(Vec::new());
+    }
+
+    // Direct views have just been queued again. As in a first publish, that is no news for a connected hub.
+    let mut queued = service.find_unacknowledged_recipients(uuid)?;
+    queued.retain(|hub| hub.reason != QueueReason::Sending);
+    Ok(queued)
 }
 
 /// The recipients, size and log position of each view.
@@ -382,10 +391,7 @@ pub fn describe_held_publish(service: &Publisher, number: QueueNumber, held: &He
     // Nothing is released before the due time.
     let is_tried = held.refused.is_some() || held.due <= service.log.now();
     let objects = held.objects.iter().map(|(uuid, version)| {
-        let versions =
-            if is_tried { service.store.catalog.object_records(uuid).unwrap_or_default() } else { Vec::new() };
-        let is_released =
-            versions.iter().any(|record| record.object.version == *version && record.standing == ObjectStatus::Own);
+        let is_released = is_tried && is_version_released(service, uuid, *version);
         HeldObject { uuid: uuid.hyphenated(), version: version.0, out: is_released }
     });
 
@@ -398,4 +404,10 @@ pub fn describe_held_publish(service: &Publisher, number: QueueNumber, held: &He
         recipients: list_countries(&snapshot, &held.hubs),
         refused: held.refused.clone(),
     }
+}
+
+/// Whether this hub has published a version and not withdrawn it. `false` if the store cannot be read.
+fn is_version_released(service: &Publisher, uuid: &ObjectUuid, version: ObjectVersion) -> bool {
+    let records = service.store.catalog.object_records(uuid).unwrap_or_default();
+    records.iter().any(|record| record.object.version == version && record.standing == ObjectStatus::Own)
 }

@@ -1,4 +1,4 @@
-//! Sends hubs that are [behind](crate::publish::behind) the newest version, or else a "superseded" notice.
+//! Sends hubs that are [behind](crate::publish::supersede::outdated_hubs) the newest version, or else a "superseded" notice.
 //!
 //! Both are ordinary releases, so hubs and auditors of all software releases understand them.
 
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_interop::ParsedObject;
 use cresset_policy::{Addressing, Engine, Overrides, ReleaseAudit};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{LogId, ObjectUuid};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
@@ -20,6 +20,7 @@ use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{SupersessionPlan, notice_version};
 use crate::publish::supersede::outdated_hubs::HubsBehind;
+use crate::publish::versions::holders::VersionHolders;
 use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{
     EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_as_marked,
@@ -210,10 +211,7 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
 
     let mut plan = SupersessionPlan::default();
     for holders in behind.holders.iter().filter(|holders| holders.is_served) {
-        // If no lower number is free, the notice takes the newest version's. Then send none to hubs that may have
-        // that version (its records are lost), or that an operator may still send it to.
-        let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(&left_out);
-        if needs_number && notice_version(holders.version, newest.version) == newest.version {
+        if would_notice_take_needed_version(behind, holders, &left_out) {
             plan.add_unnotified_holders(holders);
             continue;
         }
@@ -228,6 +226,14 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
         }
     }
     Ok(plan)
+}
+
+/// Whether a notice would take the newest version's number, because no lower one is free, although these hubs may
+/// have that version (its records are lost), or were `left_out` and may still get it from an operator.
+fn would_notice_take_needed_version(behind: &HubsBehind, holders: &VersionHolders, left_out: &BTreeSet<HubId>) -> bool {
+    let newest = behind.newest.object.version;
+    let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(left_out);
+    needs_number && notice_version(holders.version, newest) == newest
 }
 
 /// Orders the leaves that supersede a version at hubs to which not even a notice may be released. Policy does not apply to them.

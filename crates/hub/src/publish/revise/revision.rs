@@ -64,6 +64,12 @@ impl AppliedEdits {
         }
         self.has_lost_tag |= unit.kind == UnitKind::Tag;
     }
+
+    /// Whether a field of the unit with this number is neither in a removed unit nor nested in a removed element.
+    fn keeps_field(&self, number: usize, field: &Attribute) -> bool {
+        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if self.elements.contains(uuid));
+        !self.removed.contains(&number) && !field.path.iter().any(is_gone)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -204,26 +210,28 @@ fn rebuild_document(
     object: CtiObject,
     edited: &AppliedEdits,
 ) -> Result<(Vec<u8>, MinimumMarkings), ServiceError> {
-    let mut floors = MinimumMarkings { hasher: RandomState::new(), markings: HashMap::new() };
-    for (number, unit) in object.units.iter().enumerate() {
-        // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
-        let keeps_marking = edited.has_lost_tag || !edited.changed.contains(&number);
-        if keeps_marking && let Some(field) = format.schema().value(&unit).or(unit.attributes.first()) {
-            floors.markings.insert(floors.hash_field(&unit, field), unit.marking.clone());
-        }
-    }
+    let floors = MinimumMarkings::from_edited_object(format.schema(), &object, edited);
 
     // Formats rebuild documents from views. This one is never sent, so any seed will do.
     let seed = AttributeSeed::new(random_bytes().map_err(PublishError::from)?);
     let view = VerifiedView::of_own(object, Suite::Hybrid2026, seed).map_err(PublishError::from)?;
-    let view = view.only(|number, _, field| {
-        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
-        !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
-    });
+    let view = view.only(|number, _, field| edited.keeps_field(number, field));
     Ok((format.rebuild(&view).map_err(ServiceError::usage_error)?, floors))
 }
 
 impl MinimumMarkings {
+    fn from_edited_object(schema: &dyn Schema, object: &CtiObject, edited: &AppliedEdits) -> Self {
+        let mut floors = Self { hasher: RandomState::new(), markings: HashMap::new() };
+        for (number, unit) in object.units.iter().enumerate() {
+            // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
+            let keeps_marking = edited.has_lost_tag || !edited.changed.contains(&number);
+            if keeps_marking && let Some(field) = schema.value(&unit).or(unit.attributes.first()) {
+                floors.markings.insert(floors.hash_field(&unit, field), unit.marking.clone());
+            }
+        }
+        floors
+    }
+
     /// The key includes the value, because positional paths shift when an element is removed.
     fn hash_field(&self, unit: &Unit, field: &Attribute) -> u64 {
         self.hasher.hash_one((&field.path, (unit.kind != UnitKind::Container).then_some(&field.value)))

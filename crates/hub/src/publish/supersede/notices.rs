@@ -250,19 +250,21 @@ impl SupersessionPlan {
         let may_send = !plan.audit.needs_second_person() && service.log.check_may_log_release().is_ok();
 
         // A hub is reached if the notice goes out, now or earlier, and policy lets that hub have it.
-        let is_reached = |hub: &HubId| (is_sent || may_send) && plan.views.iter().any(|view| view.hubs.contains(hub));
-        let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
-
-        for (hubs, notified) in [(reached, true), (missed, false)] {
-            if !hubs.is_empty() {
-                self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs, notified });
-            }
-        }
+        let views = if is_sent || may_send { plan.views.as_slice() } else { &[] };
+        let (reached, missed) = hubs.into_iter().partition(|hub| views.iter().any(|view| view.hubs.contains(hub)));
+        self.add_holders_if_any(EarlierVersionHolders { version: notice.held, tlp, hubs: reached, notified: true });
+        self.add_holders_if_any(EarlierVersionHolders { version: notice.held, tlp, hubs: missed, notified: false });
 
         if may_send && !is_sent && !plan.views.is_empty() {
             self.notices.push(notice);
         }
         Ok(())
+    }
+
+    fn add_holders_if_any(&mut self, holders: EarlierVersionHolders) {
+        if !holders.hubs.is_empty() {
+            self.holders.push(holders);
+        }
     }
 }
 

@@ -54,15 +54,11 @@ pub(crate) fn find_excluded_hubs(
                 }
             }
 
-            // A restore has lost the old table. If nothing is stricter, decide on its known recipients below.
-            Recipients::Unknown(known) if !restricts_any_unit(catalog, old, &load_units)? => unrecorded.extend(known),
-
-            // Something is stricter, so assume the worst: it affects every known recipient, or all hubs if none is
-            // known.
-            Recipients::Unknown(known) if known.is_empty() => {
-                excluded.extend(new_table.recipients.iter().map(|recipient| recipient.hub))
+            // A restore has lost the old table. If something is stricter, assume the worst.
+            Recipients::Unknown(known) if restricts_any_unit(catalog, old, &load_units)? => {
+                excluded.extend(assume_all_hubs_if_empty(known, new_table));
             }
-            Recipients::Unknown(known) => excluded.extend(known),
+            Recipients::Unknown(known) => unrecorded.extend(known),
         }
     }
 
@@ -70,6 +66,11 @@ pub(crate) fn find_excluded_hubs(
     unrecorded.retain(|hub| !excluded.is_empty() || !classes_by_hub(new_table).contains_key(hub));
     excluded.append(&mut unrecorded);
     Ok(excluded)
+}
+
+/// The `known` recipients of a release whose table is lost or, if there are none, every hub of the new table.
+fn assume_all_hubs_if_empty(known: BTreeSet<HubId>, new_table: &ReleaseAudit) -> BTreeSet<HubId> {
+    if known.is_empty() { new_table.recipients.iter().map(|recipient| recipient.hub).collect() } else { known }
 }
 
 /// The recipients of one release of `old` that got a unit which they lose through its marking in the new version.
@@ -227,21 +228,29 @@ fn restricts_any_unit(
     old: &ObjectRecord,
     units: &dyn Fn() -> Result<Option<Units>, StoreError>,
 ) -> Result<bool, StoreError> {
-    let mut before = BTreeMap::<u64, Vec<Marking>>::new();
-    if let Some(view) = catalog.open_if_readable(&old.object)? {
-        for unit in view.units().iter() {
-            let markings = before.entry(hash_unit_identity(&unit)).or_default();
-            if !markings.contains(&unit.marking) {
-                markings.push(unit.marking.clone());
-            }
+    let before = load_markings_by_unit(catalog, old)?;
+    let Some(units) = units()? else { return Ok(true) };
+
+    for unit in units.iter() {
+        let Some(old_markings) = before.get(&hash_unit_identity(&unit)) else { continue };
+        if old_markings.iter().all(|was| adds_restriction(was, &unit.marking)) {
+            return Ok(true);
         }
     }
+    Ok(false)
+}
 
-    let is_restricted = |unit: &Unit| {
-        let markings = before.get(&hash_unit_identity(unit));
-        markings.is_some_and(|markings| markings.iter().all(|was| adds_restriction(was, &unit.marking)))
-    };
-    Ok(units()?.is_none_or(|units| units.iter().any(|unit| is_restricted(&unit))))
+/// The distinct markings of each unit of a copy, by its [`hash_unit_identity`]. Empty if the copy is unreadable.
+fn load_markings_by_unit(catalog: &Catalog, copy: &ObjectRecord) -> Result<BTreeMap<u64, Vec<Marking>>, StoreError> {
+    let mut by_unit = BTreeMap::<u64, Vec<Marking>>::new();
+    let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(by_unit) };
+    for unit in view.units().iter() {
+        let markings = by_unit.entry(hash_unit_identity(&unit)).or_default();
+        if !markings.contains(&unit.marking) {
+            markings.push(unit.marking.clone());
+        }
+    }
+    Ok(by_unit)
 }
 
 /// Labelling an unlabelled unit adds a restriction only if the label is stricter than the default.

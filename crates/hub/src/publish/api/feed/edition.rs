@@ -21,7 +21,7 @@ use crate::publish::intake::normalise;
 use crate::publish::intake::normalise::ScreenedEdition;
 use crate::publish::release::report::describe_held_publish;
 use crate::publish::request::PublishQuery;
-use crate::publish::response::{FeedChange, PublishResponse, PublishedObject};
+use crate::publish::response::{FeedChange, HoldResponse, PublishResponse, PublishedObject};
 use crate::publish::supersede::outdated_hubs::{given_classes, permitted_classes};
 use crate::publish::{OwnershipClaim, Publisher};
 
@@ -41,6 +41,24 @@ pub enum FeedPublisher {
     Organisation(ObjectUuid),
 }
 
+impl FeedPublisher {
+    /// The Unix user, if an operator publishes.
+    fn user(self) -> Option<u32> {
+        match self {
+            Self::Operator(user) => user,
+            Self::Connector | Self::Organisation(_) => None,
+        }
+    }
+
+    /// The organisation, if one of its accounts publishes.
+    fn organisation(self) -> Option<ObjectUuid> {
+        match self {
+            Self::Organisation(organisation) => Some(organisation),
+            Self::Operator(_) | Self::Connector => None,
+        }
+    }
+}
+
 impl Publisher {
     /// Publishes a list, such as today's malicious addresses, as the next edition of its feed, replacing the last
     /// one. The response says what has changed. `prefix` is empty unless the query announces a saved plan from a
@@ -52,11 +70,7 @@ impl Publisher {
         document: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let (user, owner) = match sender {
-            FeedPublisher::Operator(user) => (user, None),
-            FeedPublisher::Connector => (None, None),
-            FeedPublisher::Organisation(organisation) => (None, Some(organisation)),
-        };
+        let owner = sender.organisation();
 
         // Compare it with the last edition, to catch a broken download. No other edition may be released in
         // between.
@@ -83,9 +97,9 @@ impl Publisher {
         // repeat.
         let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
         let (mut response, unchanged) = if is_dry_run || has_prefix {
-            (self.publish(user, [prefix, document].concat(), query).await?, false)
+            (self.publish(sender.user(), [prefix, document].concat(), query).await?, false)
         } else {
-            self.release_edition(sender, user, document, last.record, &query).await?
+            self.release_edition(sender, document, last.record, &query).await?
         };
 
         // Remember what the file looked like, for the comparison with the next edition.
@@ -128,12 +142,12 @@ impl Publisher {
     async fn release_edition(
         self: &Arc<Self>,
         sender: FeedPublisher,
-        user: Option<u32>,
         document: Vec<u8>,
         last: Option<ObjectRecord>,
         query: &PublishQuery,
     ) -> Result<(PublishResponse, bool), ServiceError> {
         // Normalise the document. This assigns its UUID and version, which become the key in `amendments`.
+        let user = sender.user();
         let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
         let (native, mut parameters) =
             self.run_intake(document, options, user, self.resolve_parameters(query)?).await?;
@@ -294,7 +308,19 @@ fn response_for_repeated_edition(
         return Ok(is_repeat.then_some(response));
     }
 
-    // Otherwise look among the waiting publishes. They do not count if this request wants no wait (`hold_s` of 0).
+    let hold = find_identical_hold(service, &engine, uuid, version, parameters, hold_s)?;
+    Ok(hold.map(|hold| PublishResponse { hold: Some(hold), ..response }))
+}
+
+/// The waiting publish of this edition to the same recipients. None counts if the request wants no wait (`hold_s` of 0).
+fn find_identical_hold(
+    service: &Publisher,
+    engine: &Engine,
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    parameters: &PublishParameters,
+    hold_s: Option<u64>,
+) -> Result<Option<HoldResponse>, ServiceError> {
     for (number, held) in queue::list(service)? {
         let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
         if hold_s == Some(0) || !is_waiting {
@@ -302,8 +328,8 @@ fn response_for_repeated_edition(
         }
 
         let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
-        if plan.objects.iter().all(|object| is_same_release(&object.table, &engine, parameters)) {
-            return Ok(Some(PublishResponse { hold: Some(describe_held_publish(service, number, &held)), ..response }));
+        if plan.objects.iter().all(|object| is_same_release(&object.table, engine, parameters)) {
+            return Ok(Some(describe_held_publish(service, number, &held)));
         }
     }
     Ok(None)

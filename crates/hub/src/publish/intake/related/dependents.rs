@@ -146,17 +146,32 @@ fn find_candidates(
 
     // Walk the documents of each link. A marking that applies only to this copy leaves independent copies alone.
     let links = BTreeSet::from_iter(sources.keys().copied());
-    let mut candidates = LinkedDocuments::new();
-    let mut counts = HashMap::<Link, usize>::new();
+    let mut collector = CandidateCollector { owner, candidates: LinkedDocuments::new(), references: HashMap::new() };
     lookup.visit_linked_documents(&links, &changed.uuid(), |link, holder| {
         if is_marked_locally(&link.id) && holder.has_id_in_set(service, IdSet::Independent, &link.id) {
             return VisitControl::Next;
         }
 
         let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
-        let count = counts.entry(link).or_default();
-        if may_influence(owner, holder.owner, link, nodes) {
-            add_linked_document(&mut candidates, link, holder);
+        collector.add_if_influenced(link, nodes, holder)
+    })?;
+    Ok(collector.candidates)
+}
+
+/// Collects the documents that a change by `owner` can influence.
+struct CandidateCollector {
+    owner: Owner,
+    candidates: LinkedDocuments,
+    /// For each link, how many candidates were found through a mere reference.
+    references: HashMap<Link, usize>,
+}
+
+impl CandidateCollector {
+    /// Adds a linked document if the changed `nodes` can influence it. Returns whether to go on with this link.
+    fn add_if_influenced(&mut self, link: Link, nodes: &[&Node], holder: &Rc<StixDocumentHandle>) -> VisitControl {
+        let count = self.references.entry(link).or_default();
+        if may_influence(self.owner, holder.owner, link, nodes) {
+            add_linked_document(&mut self.candidates, link, holder);
 
             // An id may be named by very many documents, so the walk is limited. A restriction must reach them all,
             // however, so only mere references count towards the limit.
@@ -164,8 +179,7 @@ fn find_candidates(
         }
 
         if *count >= NAMED_COPIES_MAX { VisitControl::Stop } else { VisitControl::Next }
-    })?;
-    Ok(candidates)
+    }
 }
 
 /// Whether the changed `nodes` of `owner` can influence a linked document of `other`. Whether another owner's
@@ -207,6 +221,25 @@ impl EarlierCopyComparison {
     const fn must_propagate(self) -> bool {
         !self.is_copy || self.is_marked_anew
     }
+
+    /// Takes the copies of `node` in one earlier document into account.
+    fn update_from_copies(&mut self, node: &Node, earlier: &Graph, location: CopyLocation) {
+        let has_too_many_copies = earlier.versions(&node.uuid).nth(PAIRED_MAX).is_some();
+        if has_too_many_copies {
+            self.has_same_marking = Some(false);
+            return;
+        }
+
+        for copy in earlier.versions(&node.uuid) {
+            self.is_copy |= node.is_copy_of(copy);
+            if location == CopyLocation::PreviousVersion && !node.is_definition() {
+                self.is_marked_anew |= !node.has_marking_of(copy);
+            }
+            if self.has_same_marking != Some(false) {
+                self.has_same_marking = Some(node.has_marking_of(copy));
+            }
+        }
+    }
 }
 
 /// Where an earlier copy of a STIX object was found.
@@ -224,20 +257,8 @@ fn update_node_comparisons(
     location: CopyLocation,
 ) {
     for (position, node) in nodes {
-        let Some(comparison) = comparisons.get_mut(*position) else { continue };
-        if earlier.versions(&node.uuid).nth(PAIRED_MAX).is_some() {
-            comparison.has_same_marking = Some(false);
-            continue;
-        }
-
-        for copy in earlier.versions(&node.uuid) {
-            comparison.is_copy |= node.is_copy_of(copy);
-            if location == CopyLocation::PreviousVersion && !node.is_definition() {
-                comparison.is_marked_anew |= !node.has_marking_of(copy);
-            }
-            if comparison.has_same_marking != Some(false) {
-                comparison.has_same_marking = Some(node.has_marking_of(copy));
-            }
+        if let Some(comparison) = comparisons.get_mut(*position) {
+            comparison.update_from_copies(node, earlier, location);
         }
     }
 }
@@ -267,7 +288,7 @@ fn compare_with_earlier_copies(
     let changed_nodes = graph.nodes().zip(&comparisons).filter(|(_, comparison)| comparison.must_propagate());
     let links = BTreeSet::from_iter(changed_nodes.flat_map(|(node, _)| Link::to_versions(node.uuid)));
 
-    // Compare the others with a few older documents of the same owner.
+    // Compare the changed ones with a few older documents of the same owner.
     for (holder, links) in find_older_documents(lookup, changed, &links, owner, since)?.into_values() {
         let Some(older) = lookup.open(&holder)? else { continue };
         for nodes in links.iter().filter_map(|link| nodes_by_id.get(&link.id)) {

@@ -1,7 +1,7 @@
 //! STIX objects restrict each other across documents (`protocol-spec/04-object.md`, 4.11).
 //!
 //! A new document is marked in the context of the stored objects that it depends on ([`gather`]). Once it is stored, its dependents
-//! are re-marked, and those that change are published as a new version ([`republish`](crate::publish::republish)). As with any stricter
+//! are re-marked, and those that change are published as a new version ([`republish`](crate::publish::revise::republish)). As with any stricter
 //! version, holders are notified and copies that are no longer permitted are withdrawn.
 //!
 //! Both steps use the catalog's index; no separate dependency graph is stored.

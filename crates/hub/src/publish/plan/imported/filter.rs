@@ -234,27 +234,34 @@ impl<'a> ImportFilter<'a> {
         self.find_tightened_fields(object, &examined)
     }
 
+    /// The fields of `object` whose marking the detectors have changed in `examined`.
     fn find_tightened_fields(&self, object: &CtiObject, examined: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
         let hasher = RandomState::new();
-        let mut stated = HashMap::new();
-        let mut paths = HashSet::new();
+        let mut stated_markings = HashMap::new();
         for unit in object.units.iter() {
-            stated.extend(unit.attributes.iter().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
+            stated_markings
+                .extend(unit.attributes.iter().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
         }
 
-        let role = Some(IdentifierRole::Unknown);
-        let guess = HandlingRules { identifier_role: role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
-        let guess = Marking::stated(guess).map_err(unusable_error)?;
-
+        let unknown_role = build_unknown_role_marking()?;
+        let mut paths = HashSet::new();
         for unit in examined.units.iter() {
-            // Across an air gap, ignore an `Unknown` role: our organisation has reviewed it, even if the object does not say so.
-            let is_kept = |stated: &Marking| {
-                *stated == unit.marking || (!self.is_bridge() && stated.merge(&guess) == unit.marking)
-            };
-            let fields = unit.attributes.iter().map(|field| hasher.hash_one(&field.path));
-            paths.extend(fields.filter(|path| stated.get(path).is_some_and(|stated| !is_kept(stated))));
+            for field in &unit.attributes {
+                let path = hasher.hash_one(&field.path);
+                if let Some(stated) = stated_markings.get(&path)
+                    && !self.is_marking_kept(stated, &unit.marking, &unknown_role)
+                {
+                    paths.insert(path);
+                }
+            }
         }
         Ok(FieldPathSet { hasher, paths })
+    }
+
+    /// Whether the detectors have left a field's marking as it was stated.
+    fn is_marking_kept(&self, stated: &Marking, detected: &Marking, unknown_role: &Marking) -> bool {
+        // Across an air gap, ignore an `Unknown` role: our organisation has reviewed it, even if the object does not say so.
+        stated == detected || (!self.is_bridge() && stated.merge(unknown_role) == *detected)
     }
 
     /// The view without rejected units, detected fields, and anything nested in a removed element.
@@ -293,6 +300,13 @@ impl<'a> ImportFilter<'a> {
         }
         ForeignView::read(self.service, &share, foreign.payload).map_err(unusable_error)
     }
+}
+
+/// The marking that says only that the role of an identifier is unknown.
+fn build_unknown_role_marking() -> Result<Marking, ImportRejection> {
+    let identifier_role = Some(IdentifierRole::Unknown);
+    let rules = HandlingRules { identifier_role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
+    Marking::stated(rules).map_err(unusable_error)
 }
 
 /// Why units of a class may not cross a bridge, whatever policy says.

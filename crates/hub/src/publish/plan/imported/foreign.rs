@@ -88,13 +88,10 @@ impl ForeignView {
 
         // A plan has the top-level unit first, wherever it is stored.
         let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
-        let to_plan_position =
-            |stored: usize| if stored == container { 0 } else { stored + usize::from(stored < container) };
-
-        let is_whole = units.iter().enumerate().all(|(stored, unit)| {
-            let number = to_plan_position(stored);
-            keep(number, &unit, None) && unit.attributes.iter().all(|field| keep(number, &unit, Some(field)))
-        });
+        let is_whole = units
+            .iter()
+            .enumerate()
+            .all(|(stored, unit)| keeps_whole_unit(keep, to_plan_position(stored, container), &unit));
         if is_whole {
             return Ok(Cow::Borrowed(self.payload.as_slice()));
         }
@@ -103,10 +100,20 @@ impl ForeignView {
         let seen = Cell::new(0_usize);
         let keep_by_position = |unit: &Unit, field: Option<&Attribute>| {
             seen.set(seen.get() + usize::from(field.is_none()));
-            keep(to_plan_position(seen.get().saturating_sub(1)), unit, field)
+            keep(to_plan_position(seen.get().saturating_sub(1), container), unit, field)
         };
         redact_attributes(&self.payload, self.view.share(), &keep_by_position).map(Cow::Owned)
     }
+}
+
+/// The position in a plan of the unit that is stored at `stored`, if the top-level unit is stored at `container`.
+fn to_plan_position(stored: usize, container: usize) -> usize {
+    if stored == container { 0 } else { stored + usize::from(stored < container) }
+}
+
+/// Whether `keep` selects a unit and all its fields.
+fn keeps_whole_unit(keep: KeepPredicate<'_>, number: usize, unit: &Unit) -> bool {
+    keep(number, unit, None) && unit.attributes.iter().all(|field| keep(number, unit, Some(field)))
 }
 
 /// Whether a view has every field of another view of the same root.

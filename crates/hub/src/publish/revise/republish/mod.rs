@@ -1,4 +1,4 @@
-//! Publishes stored STIX documents again when their markings change. [`related`](crate::publish::related) works out the markings.
+//! Publishes stored STIX documents again when their markings change. [`related`](crate::publish::intake::related) works out the markings.
 
 mod answers;
 mod propagate;

@@ -63,12 +63,8 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         return Ok(None);
     }
 
-    // The previous version may have been released several times. Add up who loses what over all of them.
     let successor = Successor::from_plan(service, planned);
-    let mut effect = Effect::default();
-    for copy in copies.iter().filter(|copy| copy.object.version == version) {
-        successor.accumulate_effect_on_copy(copy, &mut effect)?;
-    }
+    let effect = successor.compute_effect_on_version(&copies, version)?;
     if !effect.is_restriction() {
         return Ok(None);
     }
@@ -90,6 +86,12 @@ fn can_supersede(service: &Publisher, planned: &PlannedPublish) -> bool {
 
     // History repeats a version, and a transfer brings the withdrawals of imported ones.
     category != FormatCategory::Internal && planned.history.is_none() && planned.foreign.is_none()
+}
+
+/// The hubs whose view is delivered in this way.
+fn collect_recipients_by_mode(planned: &PlannedPublish, mode: DeliveryMode) -> BTreeSet<HubId> {
+    let views = planned.plan.views.iter().filter(|view| view.carriage == mode);
+    views.flat_map(|view| view.hubs.iter().copied()).collect()
 }
 
 /// What a version takes away from the previous one.
@@ -164,15 +166,13 @@ impl<'a> Successor<'a> {
 
         // Peers keep the envelope of an announced view, so its recipients can fetch it again.
         let mut unrecoverable = classes_by_hub(&plan.audit);
-        let mut is_announced = false;
-        for view in plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience) {
-            is_announced = true;
-            unrecoverable.retain(|hub, _| !view.hubs.contains(hub));
-        }
+        let announced = collect_recipients_by_mode(planned, DeliveryMode::Audience);
+        unrecoverable.retain(|hub, _| !announced.contains(hub));
 
         // Readers of an announced view must not learn that others got a TLP:RED part directly.
-        let recipients = plan.views.iter().filter(|view| is_announced && view.carriage == DeliveryMode::Direct);
-        let concealed = BTreeSet::from_iter(recipients.flat_map(|view| view.hubs.iter().copied()));
+        let is_announced = plan.views.iter().any(|view| view.carriage == DeliveryMode::Audience);
+        let concealed =
+            if is_announced { collect_recipients_by_mode(planned, DeliveryMode::Direct) } else { BTreeSet::new() };
 
         let now = service.log.now();
         let mut successor = Self { catalog: &service.catalog, planned, now, is_announced, unrecoverable, concealed };
@@ -218,6 +218,15 @@ impl<'a> Successor<'a> {
         }
     }
 
+    /// Adds up who loses what over all `copies` of an earlier version, which may have been released several times.
+    fn compute_effect_on_version(&self, copies: &[ObjectRecord], version: ObjectVersion) -> Result<Effect, StoreError> {
+        let mut effect = Effect::default();
+        for copy in copies.iter().filter(|copy| copy.object.version == version) {
+            self.accumulate_effect_on_copy(copy, &mut effect)?;
+        }
+        Ok(effect)
+    }
+
     /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
     fn accumulate_effect_on_copy(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
         let mut releases =
@@ -246,22 +255,32 @@ impl<'a> Successor<'a> {
         effect: &mut Effect,
     ) -> Result<(), StoreError> {
         // The markings alone usually rule a restriction out, which saves opening the copy.
-        let possible = || possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len());
-        let mut worst_case = Effect::default();
-        let may_restrict = possible().any(|transition| {
-            self.apply_transition(release, &transition, &mut worst_case);
-            worst_case.is_restriction()
-        });
-        if !may_restrict {
+        if !self.may_restrict_release(release) {
             return Ok(());
         }
 
         // If the copy cannot be compared, assume the worst.
         match self.find_transitions(copy, release)? {
             Some(actual) => actual.iter().for_each(|transition| self.apply_transition(release, transition, effect)),
-            None => possible().for_each(|transition| self.apply_transition(release, &transition, effect)),
+            None => {
+                for transition in possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
+                    self.apply_transition(release, &transition, effect);
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Whether any move of content between the marking classes of the two versions would be a restriction.
+    fn may_restrict_release(&self, release: &EarlierRelease) -> bool {
+        let mut worst_case = Effect::default();
+        for transition in possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
+            self.apply_transition(release, &transition, &mut worst_case);
+            if worst_case.is_restriction() {
+                return true;
+            }
+        }
+        false
     }
 
     /// What became of the content of a release. `None` if a restore or an erasure has left only a part of it, or nothing.
