@@ -111,7 +111,7 @@ impl HubNetworkConfig {
     /// The settings for the proxy and for carriers.
     ///
     /// # Errors
-    /// As for [`Self::proxy()`].
+    /// [`ProxyError`] if the proxy settings are unusable.
     pub fn routing(&self) -> Result<Routing, ProxyError> {
         const MIB: NonZeroU32 = NonZeroU32::new(1 << 20).expect("not zero");
         let mut routing = Routing::default();

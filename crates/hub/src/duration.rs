@@ -30,6 +30,9 @@ mod tests {
     fn durations_are_read_as_they_are_written() {
         let read = ["0", "0s", "90s", "5m", "24h", "1h 30m", "7d"].map(|text| parse_seconds(text).unwrap());
         assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400, 604_800]);
-        assert!(["", "5", "-5m", "soon"].iter().all(|text| parse_seconds(text).is_err()));
+        for text in ["", "5", "-5m", "soon"] {
+            let error = parse_seconds(text).unwrap_err();
+            assert!(error.starts_with(&format!("`{text}` is not a valid duration")), "{error}");
+        }
     }
 }

@@ -49,7 +49,7 @@ pub(crate) fn rebuild_all(lifecycle: &LifecycleService) -> Result<(), StoreError
     rebuild_queue::reset_backfill_marker(&lifecycle.log)?;
     rebuild_pages(lifecycle, usize::MAX)?;
 
-    // Whatever this leaves is done by `run`, also after the next start.
+    // Whatever this leaves is done by `run_rebuild_loop`, also after the next start.
     if let Err(error) = rebuild_next_page(lifecycle) {
         tracing::warn!(%error, "withdrawals cannot be applied to recovered publishes yet");
     }

@@ -16,6 +16,7 @@ use cresset_protocol::limits::{
 };
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::SlotShare;
 use cresset_provenance::StoreError;
 use serde::Serialize;
@@ -262,17 +263,25 @@ async fn restore_backup(
         return Ok(false);
     };
 
-    // Decrypt it with the offline recovery key, and parse it. `Search` tries each recipient entry in the header.
+    // Decrypt it with the offline recovery key. `Search` tries each recipient entry in the header.
     let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery_key);
-    let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
-        Ok(opened) => opened,
+    match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
+        Ok((opening, payload)) => verify_and_store_backup(lifecycle, candidate, opening, &payload),
         Err(error) => {
             tracing::warn!(index = %candidate.index, %error, "cannot decrypt a backup with this recovery key");
-            return Ok(false);
+            Ok(false)
         }
-    };
+    }
+}
 
-    let backup = match Backup::from_payload(&payload) {
+/// Stores the valid openings of a decrypted backup. Returns `false` if `payload` cannot be parsed.
+fn verify_and_store_backup(
+    lifecycle: &LifecycleService,
+    candidate: &BackupCandidate,
+    opening: Opening,
+    payload: &[u8],
+) -> Result<bool, StoreError> {
+    let backup = match Backup::from_payload(payload) {
         Ok(backup) => backup,
         Err(error) => {
             tracing::warn!(index = %candidate.index, %error, "a backup is damaged");
@@ -284,7 +293,7 @@ async fn restore_backup(
     let mut leaves = keep_matching_leaves(lifecycle, backup.leaves);
     // The backup was itself logged by a leaf. That leaf's opening is in the envelope, not in the list, so add it,
     // with its statements for the auditor.
-    let audit = Backup::slot_audit(&payload, &opening);
+    let audit = Backup::slot_audit(payload, &opening);
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit });
     lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;
     Ok(true)

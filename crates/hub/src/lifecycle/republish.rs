@@ -10,6 +10,7 @@ use cresset_interop::ParsedObject;
 use cresset_policy::Overrides;
 use cresset_policy::release::ReleaseAudit;
 use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
 use cresset_provenance::restored::ClosedPublish;
 
 use super::LifecycleService;
@@ -48,11 +49,7 @@ enum RepublishError {
 fn republish_pending(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
     let mut left = 0;
     for number in lifecycle.store.closed_publishes()? {
-        let closed = lifecycle.store.closed_publish(number).map_err(|error| match error {
-            StoreError::Inconsistent { .. } => RepublishError::Permanent(error.to_string()),
-            error => RepublishError::Temporary(error.to_string()),
-        });
-        match closed.and_then(|closed| republish_object(lifecycle, &closed)) {
+        match load_and_republish(lifecycle, number) {
             Ok(()) => {}
             Err(RepublishError::Permanent(reason)) => tracing::error!(%reason, "giving up on republishing an object"),
             Err(RepublishError::Temporary(reason)) => {
@@ -64,6 +61,15 @@ fn republish_pending(lifecycle: &LifecycleService) -> Result<usize, StoreError> 
         lifecycle.store.finish_closed_publish(number)?;
     }
     Ok(left)
+}
+
+/// Repeats the pending publish with this number. An inconsistent record is a permanent error.
+fn load_and_republish(lifecycle: &LifecycleService, number: QueueNumber) -> Result<(), RepublishError> {
+    match lifecycle.store.closed_publish(number) {
+        Ok(closed) => republish_object(lifecycle, &closed),
+        Err(error @ StoreError::Inconsistent { .. }) => Err(permanent_error(error)),
+        Err(error) => Err(RepublishError::Temporary(error.to_string())),
+    }
 }
 
 /// Plans a cut-off publish again with its original parameters, under the current roster and policy, and executes

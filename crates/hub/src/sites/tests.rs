@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::*;
 use crate::benign::{BenignEntryOptions, DeclarationStatus};
+use crate::error::ErrorKind;
 use crate::publish::request::PublishQuery;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
@@ -56,8 +57,9 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
     let at = &hub.services;
     assert_eq!(ee.sites.declare(&values("https://Bank.example/")).unwrap(), 2);
     ee.sites.declare(&values("203.0.113.0/28")).unwrap();
-    assert!(ee.sites.declare(&values("bank-login.example com.ee")).is_err());
-    assert!(ee.sites.retract(&values("bank.example absent.example")).is_err());
+    assert_eq!(ee.sites.declare(&values("bank-login.example com.ee")).unwrap_err().kind, ErrorKind::Invalid);
+    let error = ee.sites.retract(&values("bank.example absent.example")).unwrap_err();
+    assert_eq!(error.kind, ErrorKind::NotFound, "{error}");
     deliver(&ee, at);
     assert_eq!([guarded(at, PROBES), guarded(&ee, PROBES)], ["id.bank.example 203.0.113.9"; 2]);
     let reason = at.publisher.benign().current_guard().check(&Observable::read("bank.example")).unwrap();
@@ -100,7 +102,8 @@ async fn a_refusal_outlasts_a_restart_and_other_forms_of_the_site() {
     assert_eq!(guarded(at, PROBES), "");
     assert!(benign.entries_in_force().is_empty());
     benign.remove_site_refusals(&ee.log.me, &[]).unwrap();
-    assert!(benign.remove_site_refusals(&ee.log.me, &values("c2.bad.example absent.example")).is_err());
+    let error = benign.remove_site_refusals(&ee.log.me, &values("c2.bad.example absent.example")).unwrap_err();
+    assert_eq!(error.kind, ErrorKind::NotFound, "{error}");
     assert_eq!(guarded(at, PROBES), "bank.example");
     benign.remove_site_refusals(&ee.log.me, &refused).unwrap();
     assert_eq!(guarded(at, PROBES), PROBES);

@@ -11,3 +11,4 @@ mod past_suspensions;
 pub mod shared_keys;
 pub mod software_keys;
 pub(crate) mod stamp;
+mod wrapped_secrets;

@@ -148,18 +148,14 @@ impl DataSubjectService {
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
             // If the version that readers get has the value, publish a clean one. Do that before withdrawing, so
             // that the rest is never lost and no MISP server permanently deletes the event in between.
-            if is_served && let Err(error) = self.republish(uuid, needle, &request.rest, user, &mut erased) {
-                // `Invalid` means that this object cannot be republished, which is reported. Other errors end the
-                // request.
-                if error.kind != ErrorKind::Invalid {
-                    return Err(error);
-                }
-                erased.obstacle = Some(error.message);
+            if is_served {
+                let result = self.republish(uuid, needle, &request.rest, user, &mut erased);
+                erased.obstacle = extract_refusal_message(result)?;
+            }
 
-                // A failed correction must not destroy the object.
-                if is_correction {
-                    return Ok(erased);
-                }
+            // A failed correction must not destroy the object.
+            if is_correction && erased.obstacle.is_some() {
+                return Ok(erased);
             }
 
             // Tell the other hubs to drop the affected versions, and destroy our own copies.
@@ -335,6 +331,15 @@ impl ErasedObject {
             DestructionOutcome::Destroyed => drop(self.destroyed.insert(record.object.version.0)),
             DestructionOutcome::Held(ground) => self.legal_hold = Some(ground),
         }
+    }
+}
+
+/// The message of an `Invalid` error, which concerns one object and is only reported. Other errors end the request.
+fn extract_refusal_message(result: Result<(), ServiceError>) -> Result<Option<String>, ServiceError> {
+    match result {
+        Ok(()) => Ok(None),
+        Err(error) if error.kind == ErrorKind::Invalid => Ok(Some(error.message)),
+        Err(error) => Err(error),
     }
 }
 

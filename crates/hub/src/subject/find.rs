@@ -226,16 +226,27 @@ impl DataSubjectService {
         // Objects that were made from this one may be affected too.
         found.derived = self.list_derived_objects(&uuid, &own_hits)?;
 
-        // Name the hubs and the local accounts that got it.
-        for hub in self.find_receiving_hubs(&uuid, &own_hits)? {
-            found.hubs.insert(format_hub_name(&snapshot, &hub));
-        }
-        for gateway in &self.gateways {
-            found.accounts.extend(gateway.recipients(&uuid)?);
-        }
+        self.add_hubs_and_accounts(&uuid, &own_hits, &snapshot, &mut found)?;
 
         self.preview_erasure(&uuid, hits, needle, rest, &mut found)?;
         Ok(Some(found))
+    }
+
+    /// Adds the hubs and the local accounts that got the object to `found`.
+    fn add_hubs_and_accounts(
+        &self,
+        uuid: &ObjectUuid,
+        own_hits: &[&MatchingVersion],
+        snapshot: &MembershipSnapshot,
+        found: &mut SubjectObjectMatch,
+    ) -> Result<(), ServiceError> {
+        for hub in self.find_receiving_hubs(uuid, own_hits)? {
+            found.hubs.insert(format_hub_name(snapshot, &hub));
+        }
+        for gateway in &self.gateways {
+            found.accounts.extend(gateway.recipients(uuid)?);
+        }
+        Ok(())
     }
 
     /// Lists the objects that would be withdrawn together with the matching own versions.

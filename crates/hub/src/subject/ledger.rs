@@ -48,12 +48,7 @@ impl DataSubjectService {
     /// Restoring a backup can bring back personal data that was erased from another hub's object. Such erasures are
     /// therefore listed outside the database, and applied again. A legal hold is a duty to keep the object.
     fn repeat_erasure(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
-        let load_record = || {
-            let records = self.publisher.store().catalog.object_records(&object.uuid)?;
-            Ok::<_, ServiceError>(records.into_iter().find(|record| record.object == *object))
-        };
-
-        let Some(record) = load_record()? else { return Ok(false) };
+        let Some(record) = self.find_catalog_record(object)? else { return Ok(false) };
 
         // Without its encryption key, the content is destroyed already. At most its record needs tidying up.
         if record.data_key.is_none() {
@@ -67,7 +62,7 @@ impl DataSubjectService {
             &self.publisher.suppressions().erased_values(),
             ErasureTrigger::Automatic,
         )?;
-        Ok(match (outcome, load_record()?) {
+        Ok(match (outcome, self.find_catalog_record(object)?) {
             // The copy had to go as a whole, which a legal hold may have prevented.
             (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
             // Nothing was found, yet the copy was never redacted. The hub no longer knows the value, or never did,
@@ -79,5 +74,10 @@ impl DataSubjectService {
             // It was redacted, now or earlier, or it is gone.
             _ => true,
         })
+    }
+
+    fn find_catalog_record(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>, ServiceError> {
+        let records = self.publisher.store().catalog.object_records(&object.uuid)?;
+        Ok(records.into_iter().find(|record| record.object == *object))
     }
 }

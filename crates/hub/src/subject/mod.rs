@@ -39,14 +39,14 @@ pub(crate) use ledger_file::ErasureLedger;
 /// Searches that are remembered for the erasure that may follow.
 const SEARCHES_MAX: u64 = 1_024;
 
-/// Searches the data that a gateway stores besides objects. All calls block.
+/// Searches and erases the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {
     /// The datasets that [`Self::search`] covers.
     fn datasets(&self) -> &'static [Dataset] {
         &[]
     }
 
-    /// Visits every item that contains the value.
+    /// Visits every item that contains the value, and erases those for which `visit` returns `true`.
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError>;
 
     /// The recorded recipients of an object through this gateway.
@@ -89,7 +89,7 @@ impl DataSubjectService {
         self.publisher.suppressions().key.digest("search", value.as_bytes())
     }
 
-    /// Visits everything but stored objects.
+    /// Searches everything but stored objects, and erases the items for which `visit` returns `true`.
     fn search_items(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         queues::search_and_erase_selected(&self.publisher, needle, visit)?;
         self.search_datasets(needle, visit)

@@ -1,18 +1,20 @@
 //! Finds a value in what the hub keeps beside its objects: review cases, publishes on hold, and the sources of sightings.
 
+use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
-use cresset_provenance::queues::Queue;
+use cresset_provenance::queues::{Queue, QueueNumber};
+use zeroize::Zeroizing;
 
 use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, is_wholly_about_subject};
-use crate::publish::hold::queue;
+use crate::publish::hold::queue::{self, HeldPublish};
 use crate::publish::revise::{requeue, revision};
-use crate::review::{self, ReviewQueueCase};
+use crate::review::{self, LocalReviewCase, ReviewQueueCase};
 use crate::sightings::{self, SightingReporter};
 
 /// A callback that receives each item containing the value, and returns whether to erase it.
@@ -47,16 +49,7 @@ fn search_and_redact_held_publishes(
             continue;
         }
 
-        // Try to make a copy without the value (`rest`), to queue in its place. Not for a refused publish, nor for
-        // an approved one, because the approval covers the exact document.
-        let can_requeue = held.refused.is_none() && held.approvers.is_empty();
-        let mut rest = None;
-        if let Some((plan, document)) = queue::load_plan_and_document(publisher, number)?
-            && can_requeue
-        {
-            rest = redact_queued_document(publisher, plan.media_type.as_deref(), &document, needle)
-                .map(|redacted| (plan, redacted));
-        }
+        let rest = build_redacted_publish(publisher, number, &held, needle)?;
 
         // Show the match to the caller, saying whether the rest would survive. So far nothing has changed.
         let item = SubjectDataItem::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
@@ -70,6 +63,24 @@ fn search_and_redact_held_publishes(
         }
     }
     Ok(())
+}
+
+/// The plan of a held publish, and its document without the value. `None` if nothing can be queued in its place.
+fn build_redacted_publish(
+    publisher: &Publisher,
+    number: QueueNumber,
+    held: &HeldPublish,
+    needle: &SubjectValueMatcher,
+) -> Result<Option<(PlanFile, Vec<u8>)>, ServiceError> {
+    let Some((plan, document)) = queue::load_plan_and_document(publisher, number)? else { return Ok(None) };
+
+    // A refused publish is not queued again, and an approval covers only the exact document.
+    if held.refused.is_some() || !held.approvers.is_empty() {
+        return Ok(None);
+    }
+
+    let redacted = redact_queued_document(publisher, plan.media_type.as_deref(), &document, needle);
+    Ok(redacted.map(|redacted| (plan, redacted)))
 }
 
 /// Visits the review cases of own objects that contain the value. A selected one is redacted, or else removed.
@@ -93,16 +104,7 @@ fn search_and_redact_review_cases(
             continue;
         }
 
-        // Try to make a copy without the value (`rest`). Skip that if the version is already stored as an object:
-        // the erasure request then decides whether its remainder is republished.
-        let versions = own_versions(publisher.catalog(), &case.uuid)?;
-        let is_stored = versions.iter().any(|record| record.object.version >= case.version);
-        let rest = match document {
-            Some(document) if !is_stored => {
-                redact_queued_document(publisher, case.order.media_type.as_deref(), &document, needle)
-            }
-            _ => None,
-        };
+        let rest = build_redacted_case_document(publisher, &case, document, needle)?;
 
         // Show the match to the caller, saying whether the rest would survive. So far nothing has changed.
         let item = SubjectDataItem::new("review case", number.0, Some(&case.uuid));
@@ -117,6 +119,23 @@ fn search_and_redact_review_cases(
         }
     }
     Ok(())
+}
+
+/// The document of a review case without the value. `None` if nothing can be queued in its place.
+fn build_redacted_case_document(
+    publisher: &Publisher,
+    case: &LocalReviewCase,
+    document: Option<Zeroizing<Vec<u8>>>,
+    needle: &SubjectValueMatcher,
+) -> Result<Option<Vec<u8>>, ServiceError> {
+    // If the version is already stored as an object, the erasure request decides whether its rest is republished.
+    let versions = own_versions(publisher.catalog(), &case.uuid)?;
+    if versions.iter().any(|record| record.object.version >= case.version) {
+        return Ok(None);
+    }
+
+    let Some(document) = document else { return Ok(None) };
+    Ok(redact_queued_document(publisher, case.order.media_type.as_deref(), &document, needle))
 }
 
 /// Visits the sightings whose source contains the value, and deletes the selected ones.

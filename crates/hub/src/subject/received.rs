@@ -64,12 +64,7 @@ impl DataSubjectService {
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
         let rest = self.build_redacted_copy(&record, &view, needle)?;
 
-        // Note it in the ledger, the list of erasures to repeat after a restore, or when a duty to keep the object
-        // (legal hold) ends. An automatic erasure needs no entry otherwise: arrivals are screened again after a
-        // restore.
-        if trigger == ErasureTrigger::Operator || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
-            self.ledger.add(*object).map_err(ServiceError::internal)?;
-        }
+        self.add_to_ledger_if_needed(object, trigger)?;
 
         // If no redacted version could be built, the whole copy goes.
         let Some(rest) = rest else { return self.erase_whole(record).map(Some) };
@@ -81,6 +76,15 @@ impl DataSubjectService {
         let outcome = self.replace_with_redacted_copy(&record, &rest)?;
         *is_unfinished = false;
         Ok(Some(outcome))
+    }
+
+    /// Lists an erasure in the ledger, so that it is repeated after a restore, or when a legal hold ends.
+    fn add_to_ledger_if_needed(&self, object: &ObjectRef, trigger: ErasureTrigger) -> Result<(), ServiceError> {
+        // Without a hold, an automatic erasure needs no entry: arrivals are screened again after a restore.
+        if trigger == ErasureTrigger::Operator || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
+            self.ledger.add(*object).map_err(ServiceError::internal)?;
+        }
+        Ok(())
     }
 
     /// Destroys a copy of which nothing can stay.

@@ -368,14 +368,7 @@ impl Withdrawals {
         for case in cases {
             let receipt = self.receipt_for_case(&case)?;
 
-            // The envelope goes at once, unless the case waits for a person's confirmation.
-            let mut keeps_envelope = false;
-            if let Some(envelope) = self.envelope_of(&case)? {
-                keeps_envelope = case.awaits_confirmation() && self.store.envelopes.holds_envelope(&envelope)?;
-                if !keeps_envelope {
-                    plan.envelopes.push(envelope);
-                }
-            }
+            let keeps_envelope = self.plan_envelope_deletion(&case, &mut plan)?;
 
             // A case without a copy stays open for as long as its envelope is kept.
             let readable_copy = case.load_copy(&self.store)?.filter(|copy| copy.data_key.is_some());
@@ -385,6 +378,17 @@ impl Withdrawals {
             plan.add_case(case, receipt, readable_copy, now);
         }
         Ok(plan)
+    }
+
+    /// Adds a case's envelope to `plan`, unless it must be kept until a person confirms. Returns whether it is kept.
+    fn plan_envelope_deletion(&self, case: &WithdrawalCase, plan: &mut DestructionPlan) -> Result<bool, StoreError> {
+        let Some(envelope) = self.envelope_of(case)? else { return Ok(false) };
+        if case.awaits_confirmation() && self.store.envelopes.holds_envelope(&envelope)? {
+            return Ok(true);
+        }
+
+        plan.envelopes.push(envelope);
+        Ok(false)
     }
 
     /// Destroys copies and closes their cases. A case stays open if a legal hold was placed meanwhile.

@@ -42,37 +42,38 @@ pub(super) fn scanned_size(store: &Store, log: &LogId) -> Result<u64, StoreError
     Ok(store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
 }
 
+/// Whether any scan has more to do. Fails with the last error, other than a gap in a log.
+fn merge_scan_results(results: Vec<Result<bool, StoreError>>) -> Result<bool, StoreError> {
+    let mut any_has_more = false;
+    for result in results.into_iter().rev() {
+        match result {
+            Ok(has_more) => any_has_more |= has_more,
+            Err(StoreError::Gap { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(any_has_more)
+}
+
 impl Withdrawals {
     /// Looks for withdrawals in the next batch of entries of every hub's log, and applies them to our copies.
     /// Returns whether more entries remain. `intake` is the lock for receiving objects: it keeps one from being
     /// stored between its lookup and the recording of its withdrawal.
     pub(crate) fn apply_withdrawals_from_logs(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
-        let mut more = false;
-        let mut last_error = None;
         let snapshot = self.log.membership.snapshot();
-
-        // One damaged log must not block withdrawals from the others, so errors are reported only at the end. A gap
-        // in a log is not reported here.
-        let mut record_result = |round: Result<bool, StoreError>| match round {
-            Ok(has_more) => more |= has_more,
-            Err(StoreError::Gap { .. }) => {}
-            Err(error) => last_error = Some(error),
-        };
 
         // Withdrawals of directly delivered (TLP:RED) objects do not name their target openly. First update the
         // index by which we recognise them.
-        record_result(self.index_direct_views());
+        let mut results = vec![self.index_direct_views()];
+
+        // One damaged log must not block withdrawals from the others, so errors are reported only at the end.
         for log in self.store.logs.logs()? {
             if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
-                record_result(self.apply_withdrawals_from_log(origin, &log.id, intake));
+                results.push(self.apply_withdrawals_from_log(origin, &log.id, intake));
             }
         }
-
-        match last_error {
-            Some(error) => Err(error),
-            None => Ok(more),
-        }
+        merge_scan_results(results)
     }
 
     /// Reads the next batch of entries in the log of the hub `origin`, from where the last call stopped, and

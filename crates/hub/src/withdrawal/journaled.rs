@@ -90,7 +90,7 @@ impl Withdrawals {
     /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
     pub(crate) fn hide_unapplied(&self) -> Result<Vec<String>, StoreError> {
         let names = self.list_unapplied_requests()?;
-        // A hub must start on a full disk; `finish` tries again.
+        // A hub must start on a full disk. A background job tries again.
         for error in names.iter().filter_map(|name| self.hide_copies(name).err()) {
             tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
         }

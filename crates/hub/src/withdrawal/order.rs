@@ -27,10 +27,10 @@
 //!   cancelled holds and leaves that are already logged stay.
 //! - Any withdrawal while the log cannot store leaves. A log that merely cannot sign accepts it, and signs later.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::private::{WithdrawCode, WithdrawShare, withdrawal_binding};
@@ -44,7 +44,6 @@ use super::{Class, Withdrawals};
 use crate::catalog::ownership::{accepted_versions, own_versions, reimport_permission_row};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
-use crate::log::erasures::version_at;
 use crate::log::is_append_accepted;
 use crate::log::records::build_blinded_record;
 use crate::log::supersession::withdrawal_key;
@@ -128,13 +127,6 @@ pub(super) enum DestructionRule {
     ByClass,
     /// Only once a person confirms it.
     AfterConfirmation,
-}
-
-/// A request, as far as it can be reconstructed from the local log.
-struct ReplayedRequest {
-    request: LocalWithdrawalRequest,
-    at: UnixSeconds,
-    withdrawn_leaves: BTreeSet<(LogId, LeafIndex)>,
 }
 
 impl Withdrawals {
@@ -360,74 +352,6 @@ impl Withdrawals {
 
         Err(ServiceError::retryable_error("the log does not accept entries at the moment")
             .with_hint("`cresset status` says why; then repeat the command"))
-    }
-
-    /// Applies again the withdrawals `found` in this hub's own log, each with its written reason. A withdrawal is
-    /// logged before our copies are hidden, so a crash or a restored backup can leave it logged but not applied. At
-    /// any other time this has no effect.
-    pub(super) fn replay_own_withdrawals(&self, found: Vec<(LoggedWithdrawal, String)>) -> Result<(), StoreError> {
-        // The log has an entry for each group of recipients. Merge them into one request for each object and kind
-        // of reason.
-        let mut requests = BTreeMap::new();
-        let mut unknown = Vec::new();
-        for (withdrawal, reason) in found {
-            let LoggedWithdrawal { log, index, class, at, .. } = withdrawal;
-            let Some((uuid, _)) = version_at(&self.store, &log, index)? else {
-                // We no longer know what this entry published. It may still come back from a hub that has not heard
-                // of the withdrawal, so it must be recorded anyway.
-                unknown.push((withdrawal, None));
-                continue;
-            };
-
-            let replayed = requests.entry((uuid, class as u8)).or_insert_with(|| ReplayedRequest {
-                request: LocalWithdrawalRequest { uuid, class, reason, by: String::new() },
-                at,
-                withdrawn_leaves: BTreeSet::new(),
-            });
-            replayed.withdrawn_leaves.insert((log, index));
-        }
-
-        for replayed in requests.into_values() {
-            self.replay_request(replayed)?;
-        }
-
-        // Record the unknown ones, without a copy. The 0 stands for the log size, from which the daily limit on
-        // withdrawals is computed.
-        self.hide_and_open_cases(self.log.me, 0, unknown)
-    }
-
-    /// Hides and registers the views of a logged request that the register does not have yet.
-    fn replay_request(&self, replayed: ReplayedRequest) -> Result<(), StoreError> {
-        let ReplayedRequest { request, at, withdrawn_leaves } = replayed;
-        let records = own_versions(self.publisher.catalog(), &request.uuid)?;
-        let mut views = self.publisher.catalog().views_of_copies(&records)?;
-        views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
-
-        let remaining = self.exclude_withdrawn_views(&request, views)?;
-        self.hide_covered_copies(&request, &remaining, at)?;
-        self.register_and_delete_envelopes(&request, &remaining, at)
-    }
-
-    /// Hides the local copies up to the newest version of these withdrawn per-recipient views.
-    pub(super) fn hide_covered_copies(
-        &self,
-        request: &LocalWithdrawalRequest,
-        views: &[ReleasedView],
-        at: UnixSeconds,
-    ) -> Result<(), StoreError> {
-        let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
-        let records = own_versions(self.publisher.catalog(), &request.uuid)?;
-        let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
-
-        if request.class != Class::SourceProtection {
-            return self.hide_own_copies(&covered, request.class, at, DestructionRule::ByClass);
-        }
-
-        // Publishing a stricter version also uses this class, but keeps the local copies. The log does not distinguish the two.
-        if later.iter().all(|record| record.standing != ObjectStatus::Own) {
-            self.hide_own_copies(&covered, request.class, at, DestructionRule::AfterConfirmation)?;
-        }
-        Ok(())
     }
 
     /// Stops serving copies of this hub's objects, and opens their withdrawal cases.

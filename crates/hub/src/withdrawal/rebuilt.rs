@@ -109,7 +109,7 @@ impl Withdrawals {
         Ok(newest_by_class)
     }
 
-    /// Compares each version that was published after a restore with the rebuilt one before it.
+    /// Withdraws each rebuilt version from the hubs that its successor, published after the restore, excludes.
     fn compare_successors_with_rebuilt(
         &self,
         uuid: &ObjectUuid,

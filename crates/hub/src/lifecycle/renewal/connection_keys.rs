@@ -178,20 +178,29 @@ fn reuse_or_generate_key<K>(
         return Ok(held.swap_remove(waiting));
     }
 
-    // Prefer a free name to that of a retired key.
-    let free = rotation_key_names(standard)?.into_iter().find(|place| held.iter().all(|(name, _)| name != place));
-    let name = match (free, held.iter().find(|key| !in_use(key))) {
-        (Some(free), _) => free,
-        (None, Some((former, _))) => {
-            keys.destroy(former)?;
-            former.clone()
-        }
-        // No name is free. Use the default one, so that key generation fails with a "name is taken" error.
-        (None, None) => standard.clone(),
-    };
+    let names_held: Vec<&KeyName> = held.iter().map(|(name, _)| name).collect();
+    let retired = held.iter().find(|key| !in_use(key)).map(|(name, _)| name);
+    let name = find_or_free_key_name(keys, standard, &names_held, retired)?;
 
     let key = generate(&name)?;
     Ok((name, key))
+}
+
+/// Picks the name for a new key. If none is free, destroys the `retired` key and takes its name.
+fn find_or_free_key_name(
+    keys: &dyn KeyStore,
+    standard: &KeyName,
+    names_held: &[&KeyName],
+    retired: Option<&KeyName>,
+) -> Result<KeyName, KeyStoreError> {
+    if let Some(free) = rotation_key_names(standard)?.into_iter().find(|name| !names_held.contains(&name)) {
+        return Ok(free);
+    }
+
+    // If all keys are in use, take the default name, so that key generation fails with a "name is taken" error.
+    let Some(retired) = retired else { return Ok(standard.clone()) };
+    keys.destroy(retired)?;
+    Ok(retired.clone())
 }
 
 fn load_held_keys<K>(

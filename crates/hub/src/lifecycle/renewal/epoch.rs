@@ -20,6 +20,45 @@ const LOG_KEYS: &str = "key-epoch/log";
 /// Stores the number of the encryption-key period in use.
 const ENCRYPTION_KEY: &str = "key-epoch/encryption";
 
+/// Keys that have come into use.
+enum NewKeys {
+    Log { number: u64, keys: Box<LogKeys> },
+    Encryption(KeyPeriod),
+}
+
+impl NewKeys {
+    /// The cursor that holds the last logged period of this kind of key.
+    fn cursor_name(&self) -> &'static str {
+        match self {
+            Self::Log { .. } => LOG_KEYS,
+            Self::Encryption(_) => ENCRYPTION_KEY,
+        }
+    }
+
+    fn period_number(&self) -> u64 {
+        match self {
+            Self::Log { number, .. } => *number,
+            Self::Encryption(period) => period.0,
+        }
+    }
+
+    /// The public content of the leaf, which names the keys and the roster in force.
+    fn into_public_share(self, snapshot: &MembershipSnapshot) -> PublicShare {
+        let (log_keys, encryption_period) = match self {
+            Self::Log { keys, .. } => (Some(*keys), None),
+            Self::Encryption(period) => (None, Some(period)),
+        };
+        PublicShare::KeyEpoch(KeyEpochShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            roster_version: snapshot.roster.version(),
+            roster_digest: snapshot.roster.digest(),
+            log_keys,
+            encryption_period,
+        })
+    }
+}
+
 pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     // Nothing is signed until the start-up check passes.
     if !lifecycle.log.writer.status().gate_open {
@@ -34,17 +73,17 @@ pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &Membershi
     if let Some((number, period)) = in_use
         && !foreign.contains(&listing::LOG)
     {
-        append_key_epoch(lifecycle, snapshot, now, LOG_KEYS, number, Some(period.keys.clone()), None)?;
+        append_key_epoch(lifecycle, snapshot, now, NewKeys::Log { number, keys: Box::new(period.keys.clone()) })?;
     }
     if let Some(key) = hub.encryption_key_at(now)
         && !foreign.contains(&listing::ENCRYPTION_KEY)
     {
-        append_key_epoch(lifecycle, snapshot, now, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
+        append_key_epoch(lifecycle, snapshot, now, NewKeys::Encryption(key.period))?;
     }
     Ok(())
 }
 
-/// Logs that the keys of period `number` are in use, unless the cursor `name` shows that this is logged already.
+/// Logs that `new_keys` are in use, unless their cursor shows that this is logged already.
 ///
 /// Keys change from period to period. The public log entry (leaf) that this appends tells auditors when a change
 /// took effect. The cursor is a stored mark of the last period that was logged.
@@ -52,25 +91,16 @@ fn append_key_epoch(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     at: UnixSeconds,
-    name: &str,
-    number: u64,
-    log_keys: Option<LogKeys>,
-    encryption_period: Option<KeyPeriod>,
+    new_keys: NewKeys,
 ) -> Result<(), RenewalError> {
+    let name = new_keys.cursor_name();
+    let number = new_keys.period_number();
     let last_logged = read_progress_mark(&lifecycle.log, name)?;
     if last_logged >= number {
         return Ok(());
     }
 
-    // The entry names the new keys, and the version of the member list that is in force.
-    let share = PublicShare::KeyEpoch(KeyEpochShare {
-        kind: KindTag,
-        suite: Suite::Hybrid2026,
-        roster_version: snapshot.roster.version(),
-        roster_digest: snapshot.roster.digest(),
-        log_keys,
-        encryption_period,
-    });
+    let share = new_keys.into_public_share(snapshot);
 
     // Build the leaf, without the urgent flag (`false`), and date it `at`. Auditors compare the key with the leaf's
     // time, and the next period may have begun since the key was chosen.

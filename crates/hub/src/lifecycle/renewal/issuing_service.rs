@@ -170,15 +170,23 @@ async fn sync_rosters_certificate_and_revocations(
         }
     }
 
-    // A service that reports a problem is not asked for a certificate.
-    let issuer = status.as_ref().and_then(|status| status.issuing_certificate.as_deref());
-    let certificate_result = match status.as_ref().and_then(|status| status.problem.clone()) {
-        Some(problem) => Err(IssuerError::NotReady(problem)),
-        None => renew_certificate_if_due(lifecycle, &client, issuer).await,
-    };
+    let certificate_result = renew_certificate_if_service_ready(lifecycle, &client, status.as_ref()).await;
     let revocation_result = update_revocation_list(lifecycle, &client).await;
 
     roster_result.and(certificate_result).and(revocation_result)
+}
+
+/// Renews a certificate that is due, unless the service reports a problem.
+async fn renew_certificate_if_service_ready(
+    lifecycle: &LifecycleService,
+    client: &DeskClient,
+    status: Option<&DeskStatus>,
+) -> Result<(), IssuerError> {
+    if let Some(problem) = status.and_then(|status| status.problem.clone()) {
+        return Err(IssuerError::NotReady(problem));
+    }
+    let issuer = status.and_then(|status| status.issuing_certificate.as_deref());
+    renew_certificate_if_due(lifecycle, client, issuer).await
 }
 
 fn has_same_rosters(lifecycle: &LifecycleService, status: &DeskStatus) -> bool {

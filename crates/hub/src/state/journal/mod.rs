@@ -98,18 +98,9 @@ impl Journal {
 
     /// Records every later write to a file or row that the journal covers.
     fn observe_writes(self, store: &Arc<Store>) {
-        // The observers hold weak references, or the journal and its folders would keep each other alive.
         let journal = Arc::new(self);
         for (&name, folder) in &journal.folders {
-            let journal = Arc::downgrade(&journal);
-            let store = Arc::downgrade(store);
-            folder.register_write_observer(move |file| {
-                if let Some(journal) = journal.upgrade()
-                    && let Some(store) = store.upgrade()
-                {
-                    journal.record_change(&store, &format!("{name}/{file}"));
-                }
-            });
+            journal.observe_folder_writes(store, name, folder);
         }
 
         // The store owns the journal, so both close together.
@@ -117,6 +108,20 @@ impl Journal {
         store.cursors.on_change(move |row| {
             if let Some(store) = owner.upgrade() {
                 journal.record_change(&store, row);
+            }
+        });
+    }
+
+    /// Records every later write to a journaled file in `folder`.
+    fn observe_folder_writes(self: &Arc<Self>, store: &Arc<Store>, name: &'static str, folder: &StateDirectory) {
+        // The observer holds weak references, or the journal and its folders would keep each other alive.
+        let journal = Arc::downgrade(self);
+        let store = Arc::downgrade(store);
+        folder.register_write_observer(move |file| {
+            if let Some(journal) = journal.upgrade()
+                && let Some(store) = store.upgrade()
+            {
+                journal.record_change(&store, &format!("{name}/{file}"));
             }
         });
     }

@@ -1,0 +1,165 @@
+//! The secrets in the data directory, each wrapped by the HSM token: encryption keys, the pseudonym key and group
+//! documents.
+
+use cresset_crypto::EncryptionKeyPair;
+use cresset_crypto::at_rest::DataKey;
+use cresset_protocol::codec;
+use cresset_protocol::domain;
+use cresset_protocol::ids::KeyPeriod;
+use cresset_protocol::limits::GROUPS_MAX;
+use cresset_protocol::membership::group::PLAINTEXT_BYTES;
+use cresset_protocol::membership::roster::GroupDocument;
+use cresset_token::{KeyName, KeyStore};
+use minicbor::{Decode, Encode};
+
+use crate::state::data_dir::{DataDir, wrapping_key_name};
+use crate::state::error::DataDirError;
+
+/// Room for the maximum number of group documents, plus encryption overhead.
+const GROUPS_BYTES_MAX: usize = GROUPS_MAX * PLAINTEXT_BYTES + (4 << 10);
+const WRAPPED_BYTES_MAX: usize = 4 << 10;
+const PSEUDONYMS: &str = "pseudonyms.wrapped";
+const GROUPS: &str = "groups.wrapped";
+
+impl DataDir {
+    /// Wraps an encryption key under the HSM token's wrapping key and keeps it.
+    pub fn add_encryption_key(
+        &self,
+        keys: &dyn KeyStore,
+        wrapping: &KeyName,
+        period: KeyPeriod,
+        pair: &EncryptionKeyPair,
+    ) -> Result<(), DataDirError> {
+        let wrapped = keys.wrap(wrapping, &encryption_key_wrap_context(period), &*pair.to_secret_bytes())?;
+        self.keys.write(&encryption_key_name(period), &wrapped)
+    }
+
+    /// Loads this hub's private encryption keys, one for each key period, oldest first. On disk each is wrapped:
+    /// encrypted under the key named `wrapping` in the key store, such as a hardware security module.
+    pub fn unwrap_encryption_keys(
+        &self,
+        keys: &dyn KeyStore,
+        wrapping: &KeyName,
+    ) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, DataDirError> {
+        let mut out = Vec::new();
+        for name in self.keys.list_file_names()? {
+            // The files are named like `encryption-7.wrapped`, for period 7. Skip all others.
+            let Some(number) = name.strip_prefix("encryption-").and_then(|rest| rest.strip_suffix(".wrapped")) else {
+                continue;
+            };
+            let period = number.parse().map(KeyPeriod);
+            let period =
+                period.map_err(|_| DataDirError::Damaged { path: self.keys.path(&name), what: "a key period" })?;
+
+            // The period is part of the decryption context, so a file renamed to another period does not decrypt.
+            let secret = keys.unwrap(
+                wrapping,
+                &encryption_key_wrap_context(period),
+                &self.keys.read(&name, WRAPPED_BYTES_MAX)?,
+            )?;
+            out.push((period, EncryptionKeyPair::from_secret_bytes(&secret)?));
+        }
+
+        out.sort_by_key(|(period, _)| *period);
+        Ok(out)
+    }
+
+    /// Rewraps every wrapped file, after which the former token is no longer needed.
+    pub(crate) fn rewrap_all_files(&self, keys: &dyn KeyStore) -> Result<(), DataDirError> {
+        let wrapping = wrapping_key_name()?;
+        for (period, pair) in self.unwrap_encryption_keys(keys, &wrapping)? {
+            self.add_encryption_key(keys, &wrapping, period, &pair)?;
+        }
+        if let Some(key) = self.load_pseudonym_key(keys)? {
+            self.store_pseudonym_key(keys, &key)?;
+        }
+        match self.load_group_documents(keys)?.as_slice() {
+            [] => Ok(()),
+            documents => self.set_group_documents(keys, documents),
+        }
+    }
+
+    /// Destroys the key of a period. Copies in backups stay until those are deleted.
+    pub(crate) fn remove_encryption_key(&self, period: KeyPeriod) -> Result<(), DataDirError> {
+        self.keys.remove(&encryption_key_name(period))
+    }
+
+    pub(crate) fn remove_group_documents(&self) -> Result<(), DataDirError> {
+        self.keys.remove(GROUPS)
+    }
+
+    /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change and the suppression list matches nothing.
+    pub(crate) fn load_or_create_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<DataKey, DataDirError> {
+        if let Some(key) = self.load_pseudonym_key(keys)? {
+            return Ok(key);
+        }
+        let key = DataKey::generate()?;
+        self.store_pseudonym_key(keys, &key)?;
+        Ok(key)
+    }
+
+    fn load_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
+        let Some(wrapped) = self.keys.read_optional(PSEUDONYMS, WRAPPED_BYTES_MAX)? else { return Ok(None) };
+        let secret = keys.unwrap(&wrapping_key_name()?, &pseudonyms_context(), &wrapped)?;
+        Ok(Some(DataKey::from_secret_bytes(&secret)?))
+    }
+
+    fn store_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
+        self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key_name()?, &pseudonyms_context(), key.secret_bytes())?)
+    }
+
+    /// The saved group documents, which stay readable after their encryption keys are destroyed.
+    pub(crate) fn load_group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
+        let path = self.keys.path(GROUPS);
+        let Some(stored) = self.keys.decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? else {
+            return Ok(Vec::new());
+        };
+
+        let key = keys.unwrap(&wrapping_key_name()?, &groups_context(), &stored.key)?;
+        let damaged = |_| DataDirError::Damaged { path, what: "group documents" };
+        let documents =
+            DataKey::from_secret_bytes(&key).and_then(|key| key.decrypt(&groups_context(), &stored.documents));
+        Ok(codec::decode(&documents.map_err(damaged)?, GROUPS_BYTES_MAX)?)
+    }
+
+    /// Keeps the group documents that this hub can read, under a key that the HSM token wraps.
+    pub(crate) fn set_group_documents(
+        &self,
+        keys: &dyn KeyStore,
+        documents: &[GroupDocument],
+    ) -> Result<(), DataDirError> {
+        let key = DataKey::generate()?;
+        let stored = StoredGroupDocuments {
+            key: keys.wrap(&wrapping_key_name()?, &groups_context(), key.secret_bytes())?,
+            documents: key.encrypt(&groups_context(), &codec::encode(&documents.to_vec()))?,
+        };
+        self.keys.write(GROUPS, &codec::encode(&stored))
+    }
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct StoredGroupDocuments {
+    /// Data key, wrapped by the HSM token.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    key: Vec<u8>,
+    /// The documents, encrypted with the data key.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    documents: Vec<u8>,
+}
+
+fn encryption_key_name(period: KeyPeriod) -> String {
+    format!("encryption-{period}.wrapped")
+}
+
+fn pseudonyms_context() -> Vec<u8> {
+    domain::KEY_WRAP.message(&[b"pseudonyms"])
+}
+
+fn groups_context() -> Vec<u8> {
+    domain::KEY_WRAP.message(&[b"group documents"])
+}
+
+fn encryption_key_wrap_context(period: KeyPeriod) -> Vec<u8> {
+    domain::KEY_WRAP.message(&[b"hub encryption ", &period.0.to_be_bytes()])
+}
