@@ -2,12 +2,13 @@
 //!
 //! These are the storage steps of a recovery (`protocol-spec/08-storage.md`, 8.5). The hub decides when to take them.
 
+mod cancel;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::record::AuditPart;
 use zeroize::Zeroizing;
 
@@ -16,7 +17,8 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::objects::put_objects;
 use crate::own_log::{
-    CLOSED, DurableAppend, LeafUndoRecord, PreparedLeaf, PublishKey, PublishState, pending_key, put_leaf_data,
+    CLOSED, DurableAppend, LeafUndoRecord, PendingRow, PreparedLeaf, PublishKey, PublishState, pending_key,
+    put_leaf_data,
 };
 use crate::queues::{Delivery, delivery_number, statements};
 use crate::record::{ObjectRecord, QueueNumber};
@@ -94,74 +96,6 @@ fn put_recovered_leaf(batch: &mut Batch<'_>, log: LogNumber, index: LeafIndex, l
     let object = leaf.object.as_ref().map(|object| (log, index, object));
     put_objects(batch, object.as_slice())?;
     put_leaf_data(batch, log, index, leaf)
-}
-
-/// Takes publishes out of the durable queue, for [`Store::take_back_publishes`].
-struct PublishCanceller {
-    /// The next free row of the queue.
-    next_row: u64,
-    cancelled: usize,
-}
-
-impl PublishCanceller {
-    /// Cancels the queued publishes that `is_valid` no longer allows, for example because the sharing policy has
-    /// changed while they waited. Returns the log entries (leaves) that stay queued.
-    ///
-    /// In `leaves`, a publish is one entry with the policy's decision, followed by the entries that this decision
-    /// permitted. They are cancelled together, except entries such as key grants that other publishes may use.
-    fn cancel_invalid_publishes(
-        &mut self,
-        batch: &mut Batch<'_>,
-        leaves: Vec<PreparedLeaf>,
-        is_valid: &mut dyn FnMut(&Entry, Option<&AuditPart>) -> bool,
-    ) -> Vec<PreparedLeaf> {
-        let mut remaining = Vec::with_capacity(leaves.len());
-        // The verdict on the latest decision, which applies to all leaves up to the next one.
-        let mut is_cancelled = false;
-        for leaf in leaves {
-            // A decision either carries the published document, or releases earlier ones.
-            let is_decision = leaf.object.is_some() || is_history_release(&leaf);
-            if is_decision {
-                is_cancelled = !is_valid(&leaf.entry, leaf.audit.as_ref());
-            } else if leaf.entry.opening.is_some() {
-                // Show the callback the public leaves too, such as a change of policy, which can affect its later
-                // verdicts. Its answer for these is ignored.
-                is_valid(&leaf.entry, leaf.audit.as_ref());
-            }
-
-            if is_cancelled {
-                // `cancel_leaf` hands back a leaf that belongs to no single publish, and so stays queued.
-                remaining.extend(self.cancel_leaf(batch, leaf));
-            } else {
-                remaining.push(leaf);
-            }
-        }
-        remaining
-    }
-
-    /// Cancels a leaf of an invalid publish. Returns it if it belongs to no publish, and so stays queued.
-    fn cancel_leaf(&mut self, batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Option<PreparedLeaf> {
-        if leaf.object.is_some() {
-            // Keep the object in a row that the writer ignores, so that it can be published again.
-            put_or_delete_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
-            self.next_row += 1;
-            self.cancelled += 1;
-            return None;
-        }
-        let Some(key) = leaf.publish_key else { return Some(leaf) };
-
-        // A history release is not kept, because the hub repeats it by itself.
-        self.cancelled += usize::from(is_history_release(&leaf));
-        batch.delete(Cf::PublishKey, key.0);
-        leaf.delete_large_values(batch);
-        None
-    }
-}
-
-/// A history release has an idempotency key instead of an object.
-fn is_history_release(leaf: &PreparedLeaf) -> bool {
-    leaf.publish_key.is_some()
-        && leaf.opening.as_ref().is_some_and(|opening| ReleaseShare::decode(&opening.share).is_ok())
 }
 
 impl Store {
@@ -267,24 +201,9 @@ impl Store {
         let entries = self.logs.entries(log, first.0..end.0)?;
         let queued = self.load_queued_appends()?;
 
-        // Take their deliveries to peers out of the outbox. The undo records name the document and the idempotency
-        // key that were stored with each leaf.
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
-        let mut deliveries_by_leaf = self.take_deliveries(&mut batch, number, first)?;
-        let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> =
-            pending.taken.unwrap_or_default().into_iter().map(|record| (record.index, record)).collect();
-
-        // Take each leaf out of the log together with all that was stored for it, so that it can be appended again.
-        let mut leaves = Vec::with_capacity(entries.len());
-        for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
-            let leaf = self.take_leaf(&mut batch, number, index, entry, undo_records.remove(&index))?;
-            let deliveries = deliveries_by_leaf.remove(&index).unwrap_or_default();
-            // Confirmations of other logs (HEADS leaves) are not requeued, because newer ones are logged periodically.
-            if leaf.entry.leaf.kind != LeafKind::Heads {
-                leaves.push(PreparedLeaf { deliveries, ..leaf });
-            }
-        }
+        let leaves = self.take_leaves_to_requeue(&mut batch, number, pending, entries)?;
 
         // They were accepted before anything that is queued now, so they go first.
         if !leaves.is_empty() {
@@ -294,6 +213,31 @@ impl Store {
         // Cut the log back to its signed part, and commit everything at once.
         self.commit_truncation(batch, number, TreeSize(first.0), end)?;
         Ok(end.0 - first.0)
+    }
+
+    /// Takes the `entries` under the `pending` head out of the log, each with all that was stored for it. Returns those
+    /// that are to be appended again.
+    fn take_leaves_to_requeue(
+        &self,
+        batch: &mut Batch<'_>,
+        log: LogNumber,
+        pending: PendingRow,
+        entries: Vec<Entry>,
+    ) -> Result<Vec<PreparedLeaf>> {
+        let mut deliveries_by_leaf = self.take_deliveries(batch, log, pending.first)?;
+        let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> =
+            pending.taken.unwrap_or_default().into_iter().map(|record| (record.index, record)).collect();
+
+        let mut leaves = Vec::with_capacity(entries.len());
+        for (index, entry) in (pending.first.0..).map(LeafIndex).zip(entries) {
+            let leaf = self.take_leaf(batch, log, index, entry, undo_records.remove(&index))?;
+            let deliveries = deliveries_by_leaf.remove(&index).unwrap_or_default();
+            // Confirmations of other logs (HEADS leaves) are not requeued, because newer ones are logged periodically.
+            if leaf.entry.leaf.kind != LeafKind::Heads {
+                leaves.push(PreparedLeaf { deliveries, ..leaf });
+            }
+        }
+        Ok(leaves)
     }
 
     /// Commits `batch` together with the truncation of a log from `end` to `size` leaves, which also deletes its pending head.
@@ -375,32 +319,6 @@ impl Store {
         // Statements, such as receipts, wait in their own queue until a leaf covers them. These are now covered.
         statements::remove(batch, &logged_statements)?;
         Ok(waiting)
-    }
-
-    /// Turns each queued publish whose policy decision is no longer valid into a [`ClosedPublish`], frees its idempotency keys, and
-    /// returns the count. `is_valid` is called in order with each public leaf, and with each decision and its audit part. Key grants
-    /// stay queued, because other publishes may use them.
-    ///
-    /// The writer must be stopped.
-    pub fn take_back_publishes(&self, mut is_valid: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
-        let queued = self.load_queued_appends()?;
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
-        let mut canceller = PublishCanceller { next_row: reserve_number(&mut batch, "intake")?, cancelled: 0 };
-
-        for (row, DurableAppend { urgent, leaves }) in queued {
-            let queued_count = leaves.len();
-            let remaining = canceller.cancel_invalid_publishes(&mut batch, leaves, &mut is_valid);
-            if remaining.is_empty() || remaining.len() < queued_count {
-                put_or_delete_queue_row(&mut batch, row, urgent, remaining);
-            }
-        }
-
-        if canceller.cancelled > 0 {
-            batch.put(Cf::Meta, Key::from_bytes(b"intake"), canceller.next_row.to_be_bytes());
-            batch.commit()?;
-        }
-        Ok(canceller.cancelled)
     }
 
     /// Undoes the storing of one log entry (leaf): deletes its rows and indexes, and returns it in the form in

@@ -132,16 +132,7 @@ impl Store {
 
         let folder = self.snapshot_path();
         snapshot.write_data_keys(&folder.join("erase"))?;
-        for file in snapshot.files() {
-            let (name, content) = file?;
-            let path_parts = str::from_utf8(&name).ok().and_then(|name| name.split_once('/'));
-            if let Some((parent, name)) =
-                path_parts.filter(|(parent, name)| SHARED_FOLDERS.contains(parent) && !name.contains('/'))
-            {
-                create_private_folder(&folder.join(parent))?;
-                write_synced(&folder.join(parent).join(name), &content)?;
-            }
-        }
+        write_shared_files(&snapshot, &folder)?;
 
         rows::export_rows_to_files(&snapshot, |name, content| writer.add_rows(name, content))?;
         snapshot.end_and_check_lease()?;
@@ -163,6 +154,19 @@ impl Store {
     fn snapshot_path(&self) -> PathBuf {
         self.path().with_extension("snapshot")
     }
+}
+
+/// Writes the snapshot's files that lie directly in one of the [`SHARED_FOLDERS`] below `folder`.
+fn write_shared_files(snapshot: &Snapshot<'_>, folder: &Path) -> Result<()> {
+    for file in snapshot.files() {
+        let (path, content) = file?;
+        let Some((parent, name)) = str::from_utf8(&path).ok().and_then(|path| path.split_once('/')) else { continue };
+        if SHARED_FOLDERS.contains(&parent) && !name.contains('/') {
+            create_private_folder(&folder.join(parent))?;
+            write_synced(&folder.join(parent).join(name), &content)?;
+        }
+    }
+    Ok(())
 }
 
 struct BackupWriter<'a> {

@@ -35,23 +35,27 @@ pub(super) fn export_rows_to_files(
         let mut content = Vec::new();
         let mut number = 0_u64;
         while let Some((key, value)) = rows.next().transpose()? {
-            // A row is its key and then its value, each preceded by its length in four bytes.
-            for part in [&key, &value] {
-                let length = u32::try_from(part.len()).map_err(|_| StoreError::Inconsistent { what: cf.name() })?;
-                content.extend(length.to_be_bytes());
-                content.extend(part);
-            }
+            append_row(&mut content, *cf, &key, &value)?;
 
             // End the file after the table's last row, at the size limit, or where the hash of the key says so.
-            if rows.peek().is_none()
-                || content.len() >= FILE_BYTES_MAX
-                || is_file_boundary(&key, key.len() + value.len())
-            {
+            let is_last_row = rows.peek().is_none();
+            let is_full = content.len() >= FILE_BYTES_MAX;
+            if is_last_row || is_full || is_file_boundary(&key, key.len() + value.len()) {
                 write_file(format!("{FOLDER}/{}.{number}", cf.name()), &content)?;
                 content.clear();
                 number += 1;
             }
         }
+    }
+    Ok(())
+}
+
+/// Encodes a row as its key and then its value, each preceded by its length in four bytes.
+fn append_row(content: &mut Vec<u8>, cf: Cf, key: &[u8], value: &[u8]) -> Result<()> {
+    for part in [key, value] {
+        let length = u32::try_from(part.len()).map_err(|_| StoreError::Inconsistent { what: cf.name() })?;
+        content.extend(length.to_be_bytes());
+        content.extend(part);
     }
     Ok(())
 }

@@ -61,7 +61,8 @@ impl Catalog {
         Ok(CurrentVersion::from_records(newest.into_iter()))
     }
 
-    /// [`Catalog::current_version`] for each of several objects; in two round trips to PostgreSQL, unless they have many versions.
+    /// [`Catalog::current`] for each of several objects; in two round trips to PostgreSQL, unless they have many
+    /// versions.
     pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<CurrentVersion>> {
         let rows =
             self.db.scan_prefixes(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
@@ -114,7 +115,8 @@ impl Catalog {
         Ok(records)
     }
 
-    /// One record per version that is not held or dropped, oldest first. The last one determines [`Catalog::current_version`].
+    /// One record per version that is not held or dropped, oldest first. The last one determines
+    /// [`Catalog::current`].
     pub fn version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let mut records = self.object_records(uuid)?;
         records.retain(can_be_current);

@@ -144,19 +144,13 @@ impl CatalogScan<'_> {
     fn read_batch(&mut self, from: ObjectUuid) -> Result<()> {
         let (candidates, next) = self.next_candidates(from)?;
         let count = candidates.len();
-        let mut records = Vec::new();
         self.catalog.count_catalog_rows(count);
-        for record in candidates.into_iter().filter_map(CurrentVersion::live) {
-            if self.catalog.matches_query_ignoring_terms(&self.query, &record)? {
-                records.push(record);
-            }
-        }
+        let records = self.select_matches(candidates)?;
 
-        let open = self.groups.iter().filter(|group| group.has_unread_postings() && !group.terms.is_empty());
-        let records =
-            self.catalog.filter_by_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))?;
+        // The more candidates were rejected, the more of the index is worth reading.
+        let rejected = count - records.len();
         for group in &mut self.groups {
-            group.read_more_postings(self.catalog, count - records.len())?;
+            group.read_more_postings(self.catalog, rejected)?;
         }
 
         self.next = next;
@@ -164,6 +158,19 @@ impl CatalogScan<'_> {
         self.ready = records.into();
         self.read_at = Instant::now();
         Ok(())
+    }
+
+    /// Keeps the live candidates that meet the query, including the terms that the index has not settled yet.
+    fn select_matches(&self, candidates: Vec<CurrentVersion>) -> Result<Vec<ObjectRecord>> {
+        let mut records = Vec::new();
+        for record in candidates.into_iter().filter_map(CurrentVersion::live) {
+            if self.catalog.matches_query_ignoring_terms(&self.query, &record)? {
+                records.push(record);
+            }
+        }
+
+        let open = self.groups.iter().filter(|group| group.has_unread_postings() && !group.terms.is_empty());
+        self.catalog.filter_by_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))
     }
 
     /// The next batch of objects that are in all fully read posting groups, and the UUID at which to continue.

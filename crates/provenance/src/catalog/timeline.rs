@@ -131,16 +131,7 @@ impl TimeScan<'_> {
         let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };
 
         let catalog = self.catalog;
-        let mut records = Vec::new();
-        let versions = self.read_current_versions(positions.iter().map(|position| position.uuid))?;
-        for (position, current) in positions.iter().zip(versions) {
-            // The time index also has older versions.
-            if let Some(record) = current.live().filter(|record| TimePosition::from_record(record) == *position)
-                && catalog.matches_query_ignoring_terms(&self.query, &record)?
-            {
-                records.push(record);
-            }
-        }
+        let records = self.load_matches_ignoring_terms(&positions)?;
 
         let open = Vec::from_iter(self.open.iter().map(|group| group.terms.as_slice()));
         let records = catalog.filter_by_terms(records, &open)?;
@@ -148,6 +139,21 @@ impl TimeScan<'_> {
             group.read_more_postings(catalog, positions.len() - records.len())?;
         }
         Ok(Some(records))
+    }
+
+    /// Loads the current, live versions at `positions` that meet the query's conditions other than its terms.
+    fn load_matches_ignoring_terms(&self, positions: &[TimePosition]) -> Result<Vec<ObjectRecord>> {
+        let mut records = Vec::new();
+        let versions = self.read_current_versions(positions.iter().map(|position| position.uuid))?;
+        for (position, current) in positions.iter().zip(versions) {
+            // The time index also has older versions.
+            if let Some(record) = current.live().filter(|record| TimePosition::from_record(record) == *position)
+                && self.catalog.matches_query_ignoring_terms(&self.query, &record)?
+            {
+                records.push(record);
+            }
+        }
+        Ok(records)
     }
 
     /// Switches from walking the time index to sorting the candidates, once that is the cheaper way to go on.
@@ -198,37 +204,23 @@ impl TimeScan<'_> {
     ///
     /// `None` is the end of the scan. An empty list only means that this call found nothing.
     fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
-        // The candidates are the objects that the search terms still allow. Until they are known, any object may
-        // match.
+        let ScanPlan::Sorted(sorted) = &mut self.plan else { return self.walk_time_index(limit).map(Some) };
+
+        // The candidates were few enough to be sorted in memory, so take the next ones from that list.
         let is_candidate = |position: &TimePosition| may_match(self.candidates.as_deref(), position);
+        let positions = Vec::from_iter(sorted.by_ref().filter(is_candidate).take(limit));
+        Ok(if positions.is_empty() { None } else { Some(positions) })
+    }
 
-        // If the candidates were few enough to be sorted in memory, take the next ones from that list.
-        let rows = match &mut self.plan {
-            ScanPlan::Walk(rows) => rows,
-            ScanPlan::Sorted(sorted) => {
-                let positions = Vec::from_iter(sorted.by_ref().filter(is_candidate).take(limit));
-                return Ok(if positions.is_empty() { None } else { Some(positions) });
-            }
-        };
-
-        // Otherwise walk the index of all objects by time. Each call reads a bounded part of it, so that the caller
-        // can cancel in between.
+    /// Collects up to `limit` positions of objects that may match from the index of all objects by time. Each call reads
+    /// a bounded part of it, so that the caller can cancel in between.
+    fn walk_time_index(&mut self, limit: usize) -> Result<Vec<TimePosition>> {
         let mut positions = Vec::new();
         let mut keys_read = 0;
         while positions.len() < limit && keys_read < KEYS_AT_ONCE {
-            let Some(position) = read_next_position(rows, &self.query)? else {
-                // The index is exhausted. Leave an empty list as the plan, so that the next call ends the scan.
-                self.plan = ScanPlan::Sorted(Vec::new().into_iter());
-                break;
-            };
+            let Some(position) = self.read_position_or_end_walk()? else { break };
             keys_read += 1;
-
-            // Two versions of an object that were stored in the same second have the same position. Report it once.
-            if !self.direction.is_after(position, self.last) {
-                continue;
-            }
-            self.last = Some(position);
-            if is_candidate(&position) {
+            if self.try_advance_to(position) && may_match(self.candidates.as_deref(), &position) {
                 positions.push(position);
             }
         }
@@ -236,7 +228,27 @@ impl TimeScan<'_> {
         // Track the cost of the walk, which decides when sorting the candidates becomes cheaper.
         self.catalog.count_catalog_rows(keys_read);
         self.keys_walked += keys_read;
-        Ok(Some(positions))
+        Ok(positions)
+    }
+
+    /// Reads the next position of the time index. At its end, leaves an empty list as the plan, which ends the scan.
+    fn read_position_or_end_walk(&mut self) -> Result<Option<TimePosition>> {
+        let ScanPlan::Walk(rows) = &mut self.plan else { return Ok(None) };
+        let position = read_next_position(rows, &self.query)?;
+        if position.is_none() {
+            self.plan = ScanPlan::Sorted(Vec::new().into_iter());
+        }
+        Ok(position)
+    }
+
+    /// Moves to `position` and returns `true`, unless the scan has reached it before: two versions of an object that
+    /// were stored in the same second have the same position.
+    fn try_advance_to(&mut self, position: TimePosition) -> bool {
+        let is_new = self.direction.is_after(position, self.last);
+        if is_new {
+            self.last = Some(position);
+        }
+        is_new
     }
 
     fn read_current_versions(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<CurrentVersion>> {

@@ -116,7 +116,8 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Authenticates a chunk. Its units stay encrypted.
+    /// Authenticates a chunk and removes its outer layer of encryption. Its units stay encrypted under their own
+    /// keys.
     pub(super) fn authenticate_chunk(&self, chunk: u64, mut sealed: Vec<u8>) -> Result<Vec<UnitRecord>> {
         let plain = self
             .cipher()?

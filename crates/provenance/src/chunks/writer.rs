@@ -9,7 +9,7 @@ use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::ReadError;
-use cresset_protocol::object::view::parts::split;
+use cresset_protocol::object::view::parts::{ViewProof, split};
 use zeroize::Zeroizing;
 
 use super::elements::{Element, ElementGrouper};
@@ -70,12 +70,7 @@ impl ViewSurvey {
             units.push(summarise_and_update_template(bytes, hash_shape(&unit), &mut templates));
             Ok(())
         });
-        let proof = match proof {
-            Ok(proof) => proof,
-            // A payload with extensions of a later release could not be put together again.
-            Err(ReadError::View(_)) => return Ok(None),
-            Err(ReadError::Source(error)) => return Err(StoreError::of_stream(error)),
-        };
+        let Some(proof) = none_if_unsupported(proof)? else { return Ok(None) };
 
         // An element has to fit in one chunk, which is one database row.
         let elements = grouper.elements;
@@ -197,12 +192,25 @@ impl ViewSurvey {
             }
         });
 
-        // The first pass parsed the same bytes, so a parse error means that they have changed.
-        match outcome {
-            Ok(_) => Ok(()),
-            Err(ReadError::View(_)) => Err(wrong_units_error()),
-            Err(ReadError::Source(error)) => Err(StoreError::of_stream(error)),
-        }
+        outcome.map(drop).map_err(classify_second_pass_error)
+    }
+}
+
+/// Returns `None` for a payload that does not parse. One with extensions of a later release could not be put
+/// together again.
+fn none_if_unsupported(outcome: Result<ViewProof, ReadError>) -> Result<Option<ViewProof>> {
+    match outcome {
+        Ok(proof) => Ok(Some(proof)),
+        Err(ReadError::View(_)) => Ok(None),
+        Err(ReadError::Source(error)) => Err(StoreError::of_stream(error)),
+    }
+}
+
+/// The first pass parsed the same bytes, so a parse error in the second means that they have changed.
+fn classify_second_pass_error(error: ReadError) -> StoreError {
+    match error {
+        ReadError::View(_) => wrong_units_error(),
+        ReadError::Source(error) => StoreError::of_stream(error),
     }
 }
 

@@ -96,7 +96,7 @@ impl Db {
         batch.commit()
     }
 
-    /// Like [`Self::commit_and_free_unreferenced`], but not synced.
+    /// Like [`Self::write`], but not synced.
     pub(crate) fn write_unsynced(&self, fill: impl FnOnce(&mut Batch<'_>)) -> Result<()> {
         let mut batch = self.new_batch();
         fill(&mut batch);

@@ -205,12 +205,9 @@ impl DamagedDb {
             // The iterator stops both at the end and at damage. Only its status tells them apart.
             let Err(error) = rows.status() else { return Ok(holes) };
 
-            // Skip the damage. The hole lies `after` the last good key and `before` the next readable one, if any.
-            let detail = error.into_string();
-            seek_past_damage(&mut rows, last_key.as_deref());
-            let before = rows.key().map(<[u8]>::to_vec);
-            let is_at_end = before.is_none();
-            holes.push(UnreadableRange { family: cf, after: last_key.clone(), before, detail });
+            let hole = skip_unreadable_range(&mut rows, cf, last_key.clone(), error.into_string());
+            let is_at_end = hole.before.is_none();
+            holes.push(hole);
             if is_at_end {
                 return Ok(holes);
             }
@@ -218,28 +215,46 @@ impl DamagedDb {
     }
 }
 
+/// Moves `rows` past the damage that follows the key `after`, and returns the range that was skipped.
+fn skip_unreadable_range(
+    rows: &mut DBRawIterator<'_>,
+    family: Cf,
+    after: Option<Vec<u8>>,
+    detail: String,
+) -> UnreadableRange {
+    seek_past_damage(rows, after.as_deref());
+    let before = rows.key().map(<[u8]>::to_vec);
+    UnreadableRange { family, after, before, detail }
+}
+
 /// Seeks to the first readable row after the damage that follows `last`, or to the end.
-///
-/// Treats keys as numbers, and finds the end of the damage by exponential and then binary search.
 fn seek_past_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
-    let mut is_readable = |position: &KeyPosition| {
-        rows.seek(position.0);
-        rows.valid() || rows.status().is_ok()
-    };
-
-    let mut damaged = KeyPosition::from_key(last.unwrap_or_default());
-    let first_readable_bit =
-        (0..KeyPosition::BITS).find(|bit| damaged.add_power_of_two(*bit).is_none_or(|position| is_readable(&position)));
-    for bit in (0..first_readable_bit.unwrap_or(KeyPosition::BITS)).rev() {
-        if let Some(position) = damaged.add_power_of_two(bit).filter(|position| !is_readable(position)) {
-            damaged = position;
-        }
-    }
-
+    let damaged = find_last_damaged_position(rows, KeyPosition::from_key(last.unwrap_or_default()));
     match damaged.add_power_of_two(0) {
         Some(edge) => rows.seek(edge.0),
         None => rows.seek([u8::MAX; crate::schema::KEY_BYTES_MAX]),
     }
+}
+
+/// Treats keys as numbers, and finds the end of the damage by exponential and then binary search.
+fn find_last_damaged_position(rows: &mut DBRawIterator<'_>, mut damaged: KeyPosition) -> KeyPosition {
+    let first_readable_bit = (0..KeyPosition::BITS)
+        .find(|bit| damaged.add_power_of_two(*bit).is_none_or(|position| try_seek(rows, &position)));
+
+    for bit in (0..first_readable_bit.unwrap_or(KeyPosition::BITS)).rev() {
+        if let Some(position) = damaged.add_power_of_two(bit)
+            && !try_seek(rows, &position)
+        {
+            damaged = position;
+        }
+    }
+    damaged
+}
+
+/// Seeks to `position`, and returns whether that met no damage.
+fn try_seek(rows: &mut DBRawIterator<'_>, position: &KeyPosition) -> bool {
+    rows.seek(position.0);
+    rows.valid() || rows.status().is_ok()
 }
 
 /// A position in the key space, given by a key's first bytes.

@@ -147,7 +147,7 @@ fn large_value_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
     Ok(Key::from_bytes(&[family]).append(key.as_ref()))
 }
 
-/// Splits a key made by `large_key` into the value's column family and key.
+/// Splits a key made by `large_value_key` into the value's column family and key.
 pub(crate) fn split_large_key(large_key: &[u8]) -> Option<(Cf, &[u8])> {
     match large_key.split_first()? {
         (0, key) => Some((Cf::Envelope, key)),

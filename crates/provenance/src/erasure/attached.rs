@@ -1,4 +1,4 @@
-//! Keys that are derived from the key-encryption key, and small secrets that share the data key of a payload.
+//! Loads data keys, and encrypts small secrets that share the data key of a payload.
 
 use zeroize::Zeroizing;
 

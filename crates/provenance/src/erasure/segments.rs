@@ -98,14 +98,7 @@ pub(crate) fn write_slots(dir: &Path, slots: &[(u64, &[u8])]) -> Result<()> {
     for segment in slots.chunk_by(|a, b| a.0 / SLOTS_PER_SEGMENT == b.0 / SLOTS_PER_SEGMENT) {
         let Some((first, _)) = segment.first() else { continue };
         let path = path(dir, first / SLOTS_PER_SEGMENT);
-        let is_new = !path.exists();
-        let file =
-            private_write_options().create(true).truncate(false).open(&path).map_err(StoreError::from_io(&path))?;
-        if is_new {
-            let blank = vec![0; SLOTS_PER_SEGMENT as usize * SLOT_BYTES];
-            file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::from_io(&path))?;
-            sync_folder(dir)?;
-        }
+        let file = open_or_create_segment(dir, &path)?;
 
         for run in segment.chunk_by(|a, b| a.0 + 1 == b.0) {
             let Some((first, _)) = run.first() else { continue };
@@ -115,6 +108,18 @@ pub(crate) fn write_slots(dir: &Path, slots: &[(u64, &[u8])]) -> Result<()> {
         file.sync_data().map_err(StoreError::from_io(&path))?;
     }
     Ok(())
+}
+
+/// Opens a segment file in `dir` for writing. A new one gets its full length, and is synced.
+fn open_or_create_segment(dir: &Path, path: &Path) -> Result<File> {
+    let is_new = !path.exists();
+    let file = private_write_options().create(true).truncate(false).open(path).map_err(StoreError::from_io(path))?;
+    if is_new {
+        let blank = vec![0; SLOTS_PER_SEGMENT as usize * SLOT_BYTES];
+        file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::from_io(path))?;
+        sync_folder(dir)?;
+    }
+    Ok(file)
 }
 
 /// Whether `newer` can replace `older` without loss: each key of `older` is in it, or was destroyed on purpose.

@@ -57,11 +57,7 @@ impl CheckpointSelector {
     }
 
     pub(super) fn push(&mut self, checkpoint: StoredHead) {
-        let lines = Note::parse(&checkpoint.note).map(|note| note.lines).unwrap_or_default();
-        let run = Some(Run {
-            keys: lines.into_iter().map(|line| line.hint).collect(),
-            period_start: self.period_bounds.range(..=checkpoint.timestamp).next_back().copied(),
-        });
+        let run = Some(self.identify_run(&checkpoint));
         let starts_run = self.run != run;
         self.run = run;
 
@@ -76,6 +72,15 @@ impl CheckpointSelector {
             && let Some((displaced, true)) = self.newest.pop_front()
         {
             self.older.push(displaced);
+        }
+    }
+
+    /// Returns the keys that signed a checkpoint, and the key period of its time stamp.
+    fn identify_run(&self, checkpoint: &StoredHead) -> Run {
+        let lines = Note::parse(&checkpoint.note).map(|note| note.lines).unwrap_or_default();
+        Run {
+            keys: lines.into_iter().map(|line| line.hint).collect(),
+            period_start: self.period_bounds.range(..=checkpoint.timestamp).next_back().copied(),
         }
     }
 

@@ -62,17 +62,7 @@ pub(super) fn check_log(
     drop(commit);
     checker.expected.extents.insert(number, extent);
 
-    // Leaves are stored in bundles of a fixed size. Check them in order, until damage makes the rest unverifiable.
-    for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-        let can_continue = checker.check_bundle(first..extent.min(first + BUNDLE_LEAVES));
-        if !can_continue {
-            return;
-        }
-        (options.progress)(FsckProgress { part: &record.origin, done: checker.frontier.size().0, total: Some(extent) });
-    }
-
-    // The rebuilt tree must end where the stored one does.
-    checker.check_end_of_log(edges);
+    checker.check_leaves_and_end(extent, edges);
 }
 
 /// The apparent size of a log: the largest one implied by its stored leaves or its partial Merkle tiles.
@@ -124,6 +114,21 @@ impl LogChecker<'_> {
                 }
             }
         }
+    }
+
+    /// Checks the first `extent` leaves, and then that the rebuilt tree ends in the stored `edges`.
+    fn check_leaves_and_end(&mut self, extent: u64, edges: Result<EdgeTiles>) {
+        // Leaves are stored in bundles of a fixed size. Check them in order, until damage makes the rest unverifiable.
+        for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
+            let can_continue = self.check_bundle(first..extent.min(first + BUNDLE_LEAVES));
+            if !can_continue {
+                return;
+            }
+            let done = self.frontier.size().0;
+            (self.options.progress)(FsckProgress { part: &self.record.origin, done, total: Some(extent) });
+        }
+
+        self.check_end_of_log(edges);
     }
 
     /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.

@@ -58,6 +58,17 @@ struct ReceptionLosses<'h> {
     leaf_holes: Vec<&'h UnreadableRange>,
 }
 
+impl ReceptionLosses<'_> {
+    /// Whether a dropped range covers a leaf's opening, its inbox row or its inbox bitmap.
+    fn is_leaf_in_hole(&self, log: LogNumber, index: LeafIndex) -> bool {
+        let key = Key::from_leaf(log, index);
+        let bitmap = inbox::bitmap_key(log, index);
+        self.leaf_holes.iter().any(|hole| {
+            hole.contains_key(key.as_ref()) || (hole.family == Cf::Inbox && hole.contains_key(bitmap.as_ref()))
+        })
+    }
+}
+
 impl RepairOutcome {
     /// Whether there was damage beyond the corrected bytes. Rows can vanish undetected, so the node then compares its whole log
     /// with the stored envelopes, openings and objects.
@@ -339,12 +350,7 @@ impl Store {
     ) -> Result<bool> {
         let key = Key::from_leaf(log, index);
         let grant_lost = losses.has_lost_keys && kind == LeafKind::KeyGrant;
-
-        let bitmap = inbox::bitmap_key(log, index);
-        let is_in_hole = losses.leaf_holes.iter().any(|hole| {
-            hole.contains_key(key.as_ref()) || hole.family == Cf::Inbox && hole.contains_key(bitmap.as_ref())
-        });
-        let opening_lost = is_in_hole && !self.db.contains(Cf::Opening, &key)?;
+        let opening_lost = losses.is_leaf_in_hole(log, index) && !self.db.contains(Cf::Opening, &key)?;
 
         // A rejected object also has an opening but no record. It will be rejected again.
         let lacks_record = losses.surviving_objects.as_ref().is_some_and(|leaves| !leaves.contains(&(log, index)));

@@ -224,7 +224,18 @@ impl WriterLoop {
             Err(error) => return reply(AppendResponse::Refused(Arc::new(error))),
         }
 
-        // The append is new. Remember its keys under its ticket (its id while in progress), so that a retry finds it.
+        self.submit_new_append(leaves, keys, lane, reply);
+    }
+
+    /// Submits an append that repeats no earlier one. `keys` are its idempotency keys.
+    fn submit_new_append(
+        &mut self,
+        leaves: Vec<PreparedLeaf>,
+        keys: Vec<PublishKey>,
+        lane: Lane,
+        reply: AppendCallback,
+    ) {
+        // Remember its keys under its ticket (its id while in progress), so that a retry finds it.
         let ticket = self.issue_ticket();
         self.tickets_by_key.extend(keys.into_iter().map(|key| (key, ticket)));
         let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);

@@ -131,17 +131,27 @@ impl LogWriter {
         self.prefetch_publish_keys(&prepared, &mut replies);
 
         if prepared.iter().any(|leaves| has_close_leaf(leaves)) {
-            // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
-            let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
-            let was_closed = self.closed.swap(true, Ordering::Relaxed);
-            if !was_closed {
-                replies = replies.into_iter().map(|reply| self.with_reopen_on_rejection(reply)).collect();
-            }
-            return self.dispatch_appends(running.as_ref(), prepared, replies, lane);
+            return self.close_and_dispatch_appends(prepared, replies, lane);
         }
 
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         self.dispatch_appends(running.as_ref(), prepared, replies, lane);
+    }
+
+    /// Marks the log as closed, and dispatches appends of which one has a CLOSE leaf.
+    fn close_and_dispatch_appends(
+        &self,
+        appends: Vec<Vec<PreparedLeaf>>,
+        mut replies: Vec<AppendCallback>,
+        lane: Lane,
+    ) {
+        // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
+        let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
+        let was_closed = self.closed.swap(true, Ordering::Relaxed);
+        if !was_closed {
+            replies = replies.into_iter().map(|reply| self.with_reopen_on_rejection(reply)).collect();
+        }
+        self.dispatch_appends(running.as_ref(), appends, replies, lane);
     }
 
     /// Prefetches the idempotency keys, which the writer thread looks up one by one, until the last append completes.

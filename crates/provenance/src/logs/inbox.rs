@@ -4,6 +4,7 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::iter::Peekable;
 
 use cresset_protocol::ids::{LeafIndex, UnixSeconds};
 use minicbor::{Decode, Encode};
@@ -97,16 +98,23 @@ pub(crate) fn scan(db: &Db, log: LogNumber) -> impl Iterator<Item = Result<(Leaf
     };
     let mut new = bitmaps.flat_map(expand).peekable();
 
-    // Merge the two ascending sequences. A leaf's row overrides its bit.
-    std::iter::from_fn(move || match (rows.peek(), new.peek()) {
+    std::iter::from_fn(move || take_lowest_leaf(&mut rows, &mut new))
+}
+
+/// Takes the next leaf of two ascending sequences. A leaf's row overrides its bit.
+fn take_lowest_leaf(
+    rows: &mut Peekable<impl Iterator<Item = Result<(LeafIndex, InboxEntry)>>>,
+    bits: &mut Peekable<impl Iterator<Item = Result<(LeafIndex, InboxEntry)>>>,
+) -> Option<Result<(LeafIndex, InboxEntry)>> {
+    match (rows.peek(), bits.peek()) {
         (Some(Ok((row, _))), Some(Ok((bit, _)))) => match row.cmp(bit) {
             Ordering::Less => rows.next(),
-            Ordering::Greater => new.next(),
-            Ordering::Equal => new.next().and(rows.next()),
+            Ordering::Greater => bits.next(),
+            Ordering::Equal => bits.next().and(rows.next()),
         },
-        (None, _) | (_, Some(Err(_))) => new.next(),
+        (None, _) | (_, Some(Err(_))) => bits.next(),
         _ => rows.next(),
-    })
+    }
 }
 
 /// Key of the bitmap that has a leaf's bit.
@@ -123,19 +131,7 @@ fn set_or_clear_bits(
     leaves: impl Iterator<Item = (LogNumber, LeafIndex)>,
     value: bool,
 ) -> Result<()> {
-    // Each bitmap row covers 256 consecutive entries of one log. Collect the bits to change in one mask for each
-    // row, keyed by its first entry, so that the row is read and written only once.
-    let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
-    for (log, index) in leaves {
-        let (byte, bit) = bit_position(index);
-        let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
-        if let Some(byte) = mask.get_mut(byte) {
-            *byte |= bit;
-        }
-    }
-
-    // Apply each mask to the stored bitmap, setting or clearing its bits.
-    for ((log, first), mask) in masks {
+    for ((log, first), mask) in build_masks(leaves) {
         let key = bitmap_key(log, LeafIndex(first));
         let before = read_bitmap(batch.db(), &key)?;
         let mut after = before;
@@ -149,6 +145,20 @@ fn set_or_clear_bits(
         }
     }
     Ok(())
+}
+
+/// Collects the bits of `leaves` in one mask for each bitmap row, so that the row is read and written only once. A
+/// row covers 256 consecutive entries of one log, and its mask is keyed by the first of them.
+fn build_masks(leaves: impl Iterator<Item = (LogNumber, LeafIndex)>) -> BTreeMap<(LogNumber, u64), Bitmap> {
+    let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
+    for (log, index) in leaves {
+        let (byte, bit) = bit_position(index);
+        let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
+        if let Some(byte) = mask.get_mut(byte) {
+            *byte |= bit;
+        }
+    }
+    masks
 }
 
 fn read_bitmap(db: &Db, key: &Key) -> Result<Bitmap> {

@@ -122,21 +122,7 @@ impl ReplicaPoller {
             .wait_while(lock_ignoring_poison(&self.state), is_starting)
             .unwrap_or_else(PoisonError::into_inner);
 
-        let mut newest_layout = None;
-        let mut errors = Vec::new();
-        for (server, poll) in state.polls.iter().enumerate() {
-            match poll {
-                Some(Ok(poll)) => newest_layout = newest_layout.max(Some(poll.layout)),
-                Some(Err(error)) => errors.push((server, error.clone())),
-                None => {}
-            }
-        }
-
-        match newest_layout {
-            Some(found) if found > LAYOUT => Err(PostgresError::NewerLayout { found }),
-            Some(_) => Ok(()),
-            None => Err(servers.combine_errors(errors)),
-        }
+        state.check_any_server_is_usable(servers)
     }
 
     pub(super) fn lag(&self) -> Duration {
@@ -223,6 +209,25 @@ impl ReplicationState {
         let polls = self.polls.iter().enumerate();
         let polls = polls.filter_map(|(server, poll)| Some((server, poll.as_ref()?.as_ref().ok()?)));
         polls.filter(|(_, poll)| poll.started.elapsed() <= TOLERANCE)
+    }
+
+    /// Fails if no server has answered, or if the tables are those of a newer release.
+    fn check_any_server_is_usable(&self, servers: &PgServers) -> Result<(), PostgresError> {
+        let mut newest_layout = None;
+        let mut errors = Vec::new();
+        for (server, poll) in self.polls.iter().enumerate() {
+            match poll {
+                Some(Ok(poll)) => newest_layout = newest_layout.max(Some(poll.layout)),
+                Some(Err(error)) => errors.push((server, error.clone())),
+                None => {}
+            }
+        }
+
+        match newest_layout {
+            Some(found) if found > LAYOUT => Err(PostgresError::NewerLayout { found }),
+            Some(_) => Ok(()),
+            None => Err(servers.combine_errors(errors)),
+        }
     }
 
     fn record_primary(&mut self, poll: &ServerPoll) {

@@ -101,6 +101,17 @@ impl PgServers {
             return Err(PgSessionError::new("too many connections to this server are hanging"));
         }
 
+        let mut config = self.build_client_config(address, purpose);
+
+        // Read each time, so that a new password needs no restart.
+        if let Some(file) = &self.password_file {
+            config.password(read_password(file).map_err(|error| PgSessionError::new(error.to_string()))?.as_bytes());
+        }
+        Connection::open(config, self.tls.clone(), server, Arc::clone(threads))
+    }
+
+    /// Builds the settings of a connection, except for the password.
+    fn build_client_config(&self, address: &Address, purpose: ConnectionPurpose) -> Config {
         let mut config = Config::new();
         config
             .host(&address.host)
@@ -115,12 +126,7 @@ impl PgServers {
             .tcp_user_timeout(SILENCE_MAX)
             .keepalives_idle(SILENCE_MAX / 4)
             .keepalives_interval(SILENCE_MAX / 4);
-
-        // Read each time, so that a new password needs no restart.
-        if let Some(file) = &self.password_file {
-            config.password(read_password(file).map_err(|error| PgSessionError::new(error.to_string()))?.as_bytes());
-        }
-        Connection::open(config, self.tls.clone(), server, Arc::clone(threads))
+        config
     }
 
     /// Asks all servers at once, so that a dead one does not delay a takeover.

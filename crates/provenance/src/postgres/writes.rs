@@ -76,12 +76,8 @@ impl PostgresBatch {
         synchronous_commit: &str,
     ) -> Result<(), PgSessionError> {
         let mut all = BatchSteps::default();
-        for (name, FamilyWrites { ranges, rows }) in self.families {
-            ranges.into_iter().for_each(|range| all.add("range", name, vec![range]));
-            let (put, deleted): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, value)| value.is_some());
-            for (step, rows) in [("delete", deleted), ("put", put)] {
-                all.add(step, name, rows.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect());
-            }
+        for (family, writes) in self.families {
+            all.add_family(family, writes);
         }
 
         let BatchSteps { steps, families, ends, keys, values } = all;
@@ -103,6 +99,24 @@ impl TouchedKeys {
 }
 
 impl BatchSteps {
+    /// Adds the steps of one family: first its deleted ranges, then its deleted rows, and then its new rows.
+    fn add_family(&mut self, family: &'static str, writes: FamilyWrites) {
+        for range in writes.ranges {
+            self.add("range", family, vec![range]);
+        }
+
+        let mut deleted = Vec::new();
+        let mut put = Vec::new();
+        for (key, value) in writes.rows {
+            match value {
+                Some(value) => put.push((key, value)),
+                None => deleted.push((key, Vec::new())),
+            }
+        }
+        self.add("delete", family, deleted);
+        self.add("put", family, put);
+    }
+
     fn add(&mut self, step: &'static str, family: &'static str, rows: Vec<(Vec<u8>, Vec<u8>)>) {
         if rows.is_empty() {
             return;

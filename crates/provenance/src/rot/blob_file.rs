@@ -16,8 +16,7 @@ const FILE_START: [u8; 8] = [0x37, 0x8f, 0x24, 0, 1, 0, 0, 0];
 
 /// Single wrong bytes of a file. One that changes how the rest is read ends the search; it is found first next time.
 pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
-    let start = FILE_START.iter().zip(bytes).enumerate().filter(|(_, (right, found))| right != found);
-    let mut fixes: Vec<Fix> = start.map(|(offset, (right, _))| Fix { offset, right: *right }).collect();
+    let mut fixes = find_header_fixes(bytes);
 
     let mut at = HEADER_BYTES;
     while at + RECORD_HEADER_BYTES <= bytes.len().saturating_sub(FOOTER_BYTES) {
@@ -32,12 +31,23 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
         at = data_at + data.len();
     }
 
-    if let Some(footer_at) = bytes.len().checked_sub(FOOTER_BYTES).filter(|footer_at| *footer_at == at) {
-        let covered = bytes.get(footer_at..footer_at + FOOTER_COVERED_BYTES);
-        fixes
-            .extend(covered.and_then(|data| find_wrong_byte(bytes, footer_at, data, footer_at + FOOTER_COVERED_BYTES)));
-    }
+    fixes.extend(find_footer_fix(bytes, at));
     fixes
+}
+
+/// Finds the wrong bytes of the magic number and version.
+fn find_header_fixes(bytes: &[u8]) -> Vec<Fix> {
+    let wrong = FILE_START.iter().zip(bytes).enumerate().filter(|(_, (right, found))| right != found);
+    wrong.map(|(offset, (right, _))| Fix { offset, right: *right }).collect()
+}
+
+/// Finds a wrong byte in the footer, provided that the records end exactly where it begins.
+fn find_footer_fix(bytes: &[u8], records_end: usize) -> Option<Fix> {
+    if bytes.len().checked_sub(FOOTER_BYTES)? != records_end {
+        return None;
+    }
+    let checksum_at = records_end + FOOTER_COVERED_BYTES;
+    find_wrong_byte(bytes, records_end, bytes.get(records_end..checksum_at)?, checksum_at)
 }
 
 fn find_wrong_byte(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) -> Option<Fix> {

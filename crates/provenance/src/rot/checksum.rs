@@ -47,8 +47,12 @@ pub(super) fn find_correction(data: &[u8], stored: u32) -> Option<Correction> {
         return Some(Correction::Checksum(mask(computed)));
     }
 
-    let mut difference = computed ^ unmask(stored);
-    for at in (0..data.len()).rev() {
+    locate_wrong_data_byte(data.len(), computed ^ unmask(stored))
+}
+
+/// Walks the `difference` of two checksums back through `len` bytes, until it is the effect of a single byte.
+fn locate_wrong_data_byte(len: usize, mut difference: u32) -> Option<Correction> {
+    for at in (0..len).rev() {
         let [.., highest] = difference.to_le_bytes();
         let byte = BYTE_OF[usize::from(highest)];
         let effect = EFFECT[usize::from(byte)];

@@ -9,7 +9,7 @@ pub(super) struct Fix {
     pub(super) right: u8,
 }
 
-/// Applies a correction to a stretch at `start` whose checksum is stored at `checksum_at`.
+/// Converts a correction of the data at `start`, whose checksum is stored at `checksum_at`, into the byte to write.
 pub(super) fn correction_to_fix(
     correction: checksum::Correction,
     data: &[u8],

@@ -206,7 +206,7 @@ impl Catalog {
         term_table::find_positions(&self.db, &self.logs.object_key(&record.object)?, terms, limit)
     }
 
-    /// Whether a version was modified at or after a time.
+    /// Whether a version was modified at or after a time, or its terms are lost.
     pub(in crate::catalog) fn is_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
         if record.object.version.0 >= time {
             return Ok(true);

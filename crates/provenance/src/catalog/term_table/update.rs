@@ -174,11 +174,7 @@ fn reuse_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Ve
     let fingerprint_of = |slot: u32| stored.get(slot as usize).copied().unwrap_or(0);
     let old = Vec::from_iter(base.ranges().flatten().map(|slot| (fingerprint_of(slot), slot)));
 
-    // A repeated unit, such as a common tag, does not show where in `base` to continue.
-    let mut unique = HashMap::<u64, Option<usize>>::with_capacity(old.len());
-    for (position, (fingerprint, _)) in old.iter().enumerate() {
-        unique.entry(*fingerprint).and_modify(|known| *known = None).or_insert(Some(position));
-    }
+    let unique = index_unique_fingerprints(&old);
 
     let mut slots = Vec::with_capacity(new.len());
     let mut next = 0;
@@ -193,6 +189,16 @@ fn reuse_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Ve
         }
     }
     slots
+}
+
+/// Maps each fingerprint to its position, or to `None` if it is repeated. A repeated unit, such as a common tag, does
+/// not show where in the earlier version to continue.
+fn index_unique_fingerprints(units: &[(u64, u32)]) -> HashMap<u64, Option<usize>> {
+    let mut unique = HashMap::<u64, Option<usize>>::with_capacity(units.len());
+    for (position, (fingerprint, _)) in units.iter().enumerate() {
+        unique.entry(*fingerprint).and_modify(|known| *known = None).or_insert(Some(position));
+    }
+    unique
 }
 
 /// Keeps one of each term that no pair has. Both lists are sorted.
