@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::mem;
 
 use cresset_protocol::envelope::{
-    Addressing, EnvelopeHeader, HeaderParams, KeyGrantShare, RelayScope, STANZA_KEY_BYTES, Stanza, StanzaParams,
-    direct_context, grant_context,
+    Addressing, BodyDigester, EnvelopeHeader, HeaderParams, KeyGrantShare, RelayScope, STANZA_KEY_BYTES, Stanza,
+    StanzaParams, direct_context, grant_context,
 };
 use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion};
 use cresset_protocol::limits::STANZAS_MAX;
@@ -17,7 +17,7 @@ use cresset_protocol::{codec, domain};
 use super::cipher::SegmentCipher;
 use super::error::EncryptError;
 use super::keys::{AudienceKey, ObjectKey};
-use super::payload::{Payload, Plaintext, SegmentCallback};
+use super::payload::{Payload, Plaintext};
 use crate::kem::encrypt_stanza;
 use crate::random::random_secret;
 
@@ -198,27 +198,21 @@ pub(super) fn encrypt(
     let prefix = params.prefix();
     let keys = ObjectKey::derive(key, &params.salt, &prefix)?.derive_envelope_keys()?;
     let layout = params.layout();
-    let mut cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
+    let cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
 
-    // Write the stanzas first. Every piece of the body is also hashed for the header, but only after a successful
-    // write, so that no header is produced for an incomplete body.
-    let mut digester = layout.digester();
-    let mut write = |piece: &[u8]| body.write_all(piece).map(|()| digester.update(piece));
+    let mut writer = BodyWriter { body, digester: layout.digester(), cipher };
     for stanza in make_stanzas(&params)? {
-        write(stanza.as_bytes())?;
+        writer.write_and_hash(stanza.as_bytes())?;
     }
 
-    // The second pass encrypts the content, and fails if it differs from what the first pass hashed. Content of a
-    // single segment is still in the buffer, and need not be read again.
-    let mut write_segment = |segment: &mut [u8]| {
-        cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
-        write(segment)
-    };
-    let is_buffered = layout.segments() <= 1;
-    encrypt_segments_checking_digest(plaintext, is_buffered, content_digest.as_ref(), &mut write_segment)?;
+    // The second pass encrypts the content. A single segment is still in the buffer, and need not be read again.
+    if layout.segments() > 1 {
+        writer.encrypt_leading_segments(&mut plaintext, content_digest.as_ref())?;
+    }
+    writer.encrypt_last_segment(plaintext)?;
 
     // The header commits to the key and to every byte that was written.
-    let root = digester.finish()?.root();
+    let root = writer.digester.finish()?.root();
     Ok(params.complete(keys.commitment, root)?)
 }
 
@@ -239,24 +233,45 @@ fn build_header_params(
     }
 }
 
-/// Passes every segment to `encrypt_segment`, which encrypts in place. Fails before the last one if the content no
-/// longer has `content_digest`.
-fn encrypt_segments_checking_digest(
-    mut plaintext: Plaintext<'_>,
-    is_buffered: bool,
-    content_digest: &[u8],
-    encrypt_segment: &mut SegmentCallback<'_>,
-) -> Result<(), EncryptError> {
-    // A single-segment plaintext is still buffered, and is not read again.
-    if !is_buffered && plaintext.write_segments(encrypt_segment)?.as_ref() != content_digest {
-        return Err(EncryptError::Payload);
+/// Writes the body of an envelope, and hashes it for the header.
+struct BodyWriter<'a> {
+    body: &'a mut dyn Write,
+    digester: BodyDigester,
+    cipher: SegmentCipher,
+}
+
+impl BodyWriter<'_> {
+    /// Hashes only after a successful write, so that no header is produced for an incomplete body.
+    fn write_and_hash(&mut self, piece: &[u8]) -> io::Result<()> {
+        self.body.write_all(piece)?;
+        self.digester.update(piece);
+        Ok(())
     }
 
-    let mut last_segment = plaintext.into_last_segment();
-    encrypt_segment(&mut last_segment)?;
-    // The buffer now holds only ciphertext. Skip zeroizing, which is a large part of the cost of a small envelope.
-    drop(mem::take(&mut *last_segment));
-    Ok(())
+    fn encrypt_and_write_segment(&mut self, segment: &mut [u8]) -> io::Result<()> {
+        self.cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
+        self.write_and_hash(segment)
+    }
+
+    /// Encrypts and writes all segments but the last. Fails if the content no longer has `expected_digest`.
+    fn encrypt_leading_segments(
+        &mut self,
+        plaintext: &mut Plaintext<'_>,
+        expected_digest: &[u8],
+    ) -> Result<(), EncryptError> {
+        let digest = plaintext.write_segments(&mut |segment| self.encrypt_and_write_segment(segment))?;
+        if digest.as_ref() == expected_digest { Ok(()) } else { Err(EncryptError::Payload) }
+    }
+
+    /// Encrypts and writes the segment that `plaintext` still buffers.
+    fn encrypt_last_segment(&mut self, plaintext: Plaintext<'_>) -> io::Result<()> {
+        let mut segment = plaintext.into_last_segment();
+        self.encrypt_and_write_segment(&mut segment)?;
+
+        // The buffer now holds only ciphertext. Skip zeroizing, which is a large part of the cost of a small envelope.
+        drop(mem::take(&mut *segment));
+        Ok(())
+    }
 }
 
 /// Encrypts `key` to the audience's members and zeros to all other hubs, so that the stanzas hide the audience.

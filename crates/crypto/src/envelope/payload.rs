@@ -125,7 +125,7 @@ impl SegmentWriter<'_, '_> {
 
 impl Write for SegmentWriter<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // Poison `room` until the write succeeds, so that an error is detected even if the payload ignores it.
+        // Poison `remaining_bytes` until the write succeeds, so that an error is detected even if the payload ignores it.
         let room = mem::replace(&mut self.remaining_bytes, u64::MAX).checked_sub(bytes.len() as u64);
         let room = room.ok_or_else(|| io::Error::other(EncryptError::Payload))?;
 
