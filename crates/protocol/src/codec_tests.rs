@@ -1,4 +1,5 @@
 use super::*;
+use crate::limits::NESTING_DEPTH_MAX;
 
 fn hex(text: &str) -> Vec<u8> {
     data_encoding::HEXLOWER.decode(text.as_bytes()).unwrap()

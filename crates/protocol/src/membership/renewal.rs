@@ -203,36 +203,48 @@ impl RenewalRequest {
         let message = signing_bytes(&self.body);
         let possession = &self.possession;
 
-        // The current TLS key must always sign.
-        let tls = verifier.verify_p384(&body.tls_key, &message, &possession.tls);
-
-        // New keys are optional, but each one that is listed needs its signature.
-        let next_tls = is_absent_or_proven(&body.next_tls_key, &possession.next_tls, |key, proof| {
-            verifier.verify_p384(key, &message, proof)
-        });
-        let next_authentication =
-            is_absent_or_proven(&body.next_authentication_key, &possession.next_authentication, |key, proof| {
-                verifier.verify_ml_dsa_65(key, &message, proof)
-            });
-
-        // The current authentication key must sign too. If the roster has already switched to the new one, that is
-        // the current key, and its signature was checked above.
-        let is_next_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
-        let authentication =
-            is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &possession.authentication);
-
-        let log =
-            is_absent_or_proven(&body.log, &possession.log, |next, proof| next.keys.verify(verifier, &message, proof));
-
         // The error names the first key whose proof failed.
         let proofs = [
-            ("tls", tls),
-            ("next tls", next_tls),
-            ("next authentication", next_authentication),
-            ("authentication", authentication),
-            ("log", log),
+            ("tls", verifier.verify_p384(&body.tls_key, &message, &possession.tls)),
+            ("next tls", possession.is_next_tls_proof_valid(body, &message, verifier)),
+            ("next authentication", possession.is_next_authentication_proof_valid(body, &message, verifier)),
+            ("authentication", possession.is_authentication_key_covered(hub, body, &message, verifier)),
+            ("log", possession.is_log_proof_valid(body, &message, verifier)),
         ];
         require_all_keys_proven(&proofs).map_err(RenewalError::Possession)
+    }
+}
+
+impl RenewalPossession {
+    fn is_next_tls_proof_valid(&self, body: &RenewalBody, message: &[u8], verifier: &dyn SignatureVerifier) -> bool {
+        is_absent_or_proven(&body.next_tls_key, &self.next_tls, |key, proof| verifier.verify_p384(key, message, proof))
+    }
+
+    fn is_next_authentication_proof_valid(
+        &self,
+        body: &RenewalBody,
+        message: &[u8],
+        verifier: &dyn SignatureVerifier,
+    ) -> bool {
+        is_absent_or_proven(&body.next_authentication_key, &self.next_authentication, |key, proof| {
+            verifier.verify_ml_dsa_65(key, message, proof)
+        })
+    }
+
+    /// Whether the roster's authentication key has signed, or is already the next key, whose proof the caller must check.
+    fn is_authentication_key_covered(
+        &self,
+        hub: &HubEntry,
+        body: &RenewalBody,
+        message: &[u8],
+        verifier: &dyn SignatureVerifier,
+    ) -> bool {
+        let is_next_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
+        is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, message, &self.authentication)
+    }
+
+    fn is_log_proof_valid(&self, body: &RenewalBody, message: &[u8], verifier: &dyn SignatureVerifier) -> bool {
+        is_absent_or_proven(&body.log, &self.log, |next, proof| next.keys.verify(verifier, message, proof))
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), Re
     Ok(())
 }
 
-/// The first key whose possession is not proven, if there is one.
+/// Fails with the name of the first key whose possession is not proven.
 pub(super) fn require_all_keys_proven(proofs: &[(&'static str, bool)]) -> Result<(), &'static str> {
     for &(key_name, is_proven) in proofs {
         ensure(is_proven, key_name)?;

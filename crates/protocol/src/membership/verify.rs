@@ -187,7 +187,7 @@ pub(super) fn verify_at_position(
     Ok(roster)
 }
 
-/// Checks the fields that must not change between versions.
+/// Checks that `new` differs from `old` only in ways that a successor may.
 fn check_immutable_fields(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     ensure(new.nonce == old.nonce, RosterError::Changed("nonce"))?;
     ensure(new.issued >= old.issued, RosterError::Changed("an earlier time of issue"))?;

@@ -16,7 +16,7 @@ use crate::object::subtrees::{SubtreeNode, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::unit::{Attribute, Unit};
-use crate::object::units::Units;
+use crate::object::units::{UnitRef, Units};
 
 /// From this many leaves on, a second thread hashes the padding of flat salts while the first hashes the units.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
@@ -40,6 +40,15 @@ pub struct AttributeTree<'a> {
     root: ObjectRoot,
     /// The encoded full view, which the owner's copy and every unrestricted audience share.
     pub(super) full: OnceLock<Arc<EncodedViewBuffer>>,
+}
+
+/// A unit with its position in the tree.
+pub(super) struct PlacedUnit<'a> {
+    pub(super) unit: UnitRef<'a>,
+    /// The index of its region in the layout.
+    pub(super) region: usize,
+    /// The unit's own leaf. Those of its attributes follow.
+    pub(super) first_leaf: u64,
 }
 
 impl<'a> AttributeTree<'a> {
@@ -86,6 +95,18 @@ impl<'a> AttributeTree<'a> {
     pub(crate) fn matches_publish_record(&self, share: &PublishShare) -> bool {
         let is_same_tree = share.object_root == self.root && share.padded_count == self.padded_count();
         is_same_tree && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))
+    }
+
+    /// Iterates over the units in document order. Each takes the next free leaves in the region of its marking.
+    pub(super) fn iter_placed_units(&self) -> impl Iterator<Item = PlacedUnit<'_>> {
+        let mut next_leaves: Vec<u64> = self.layout.regions.iter().map(|region| region.start).collect();
+
+        self.units.iter().zip(&self.layout.unit_regions).map_while(move |(unit, &region)| {
+            let next_leaf = next_leaves.get_mut(region as usize)?;
+            let first_leaf = *next_leaf;
+            *next_leaf += 1 + unit.attributes.len() as u64;
+            Some(PlacedUnit { unit, region: region as usize, first_leaf })
+        })
     }
 
     /// Hashes of the maximal hidden subtrees, left to right. `shown` has one flag per unit, followed by one per attribute of that

@@ -82,37 +82,35 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
 /// readers who may not see the value itself. Each form must fit the exact value, and they must come in
 /// `CoarserForm` order.
 pub(crate) fn are_generalised_values_valid(unit: &Unit, value_needed: ValueNeeded) -> bool {
-    // The latest exact value, and the latest coarser form seen since then.
-    let mut original: Option<&Attribute> = None;
-    let mut previous: Option<(&[PathStep], CoarserForm)> = None;
+    // A coarser form has the path of its exact value plus one special step, which is invalid anywhere else.
+    if unit.attributes.iter().any(|attribute| has_misplaced_coarser_step(&attribute.path)) {
+        return false;
+    }
 
-    for attribute in &unit.attributes {
-        // A coarser form has the path of its exact value plus one special step, which is invalid anywhere else.
-        if has_misplaced_coarser_step(&attribute.path) {
-            return false;
-        }
+    unit.attributes.is_sorted_by(are_forms_in_order) && do_forms_match_originals(&unit.attributes, value_needed)
+}
 
+/// Whether `next` may follow `previous`. The forms of one value must strictly ascend, which also rules out duplicates.
+fn are_forms_in_order(previous: &Attribute, next: &Attribute) -> bool {
+    let Some((previous_path, previous_form)) = previous.coarser_of() else { return true };
+    let Some((next_path, next_form)) = next.coarser_of() else { return true };
+    previous_path != next_path || previous_form < next_form
+}
+
+/// Whether each coarser form fits the latest exact value before it.
+fn do_forms_match_originals(attributes: &[Attribute], value_needed: ValueNeeded) -> bool {
+    let mut latest_exact: Option<&Attribute> = None;
+    for attribute in attributes {
         let Some((path, form)) = attribute.coarser_of() else {
-            // An exact value, whose generalised forms may follow.
-            original = Some(attribute);
-            previous = None;
+            latest_exact = Some(attribute);
             continue;
         };
 
-        // The forms of one value must strictly ascend, which also rules out duplicates.
-        if previous.is_some_and(|(previous_path, previous_form)| previous_path == path && previous_form >= form) {
-            return false;
-        }
-        previous = Some((path, form));
-
-        // Compare the form with its exact value. A redacted copy may lack that value, and `value_needed` says
-        // whether this is acceptable.
-        let exact = original.filter(|original| original.path == path);
-        if !is_valid_generalisation(attribute, form, exact, value_needed) {
+        let original = latest_exact.filter(|exact| exact.path == path);
+        if !is_valid_generalisation(attribute, form, original, value_needed) {
             return false;
         }
     }
-
     true
 }
 

@@ -12,10 +12,9 @@ use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::tree_leaf::Salt;
 use crate::object::unit::{Attribute, Unit};
 use crate::object::view::ViewError;
+use crate::object::view::disclosed::{DisclosedLeafHasher, compute_root};
 use crate::object::view::parts::split;
-use crate::object::view::read::{
-    DisclosedLeafHasher, ParsedView, ProofPart, compute_root, narrow_read_error, read_verified_with_proof,
-};
+use crate::object::view::read::{ParsedView, ProofPart, narrow_read_error, read_verified_with_proof};
 use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
 use crate::object::view::wire::{FullPart, RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
 

@@ -9,7 +9,7 @@ use crate::ids::NodeHash;
 /// The seed of a node. That of a leaf is its salt.
 pub(crate) type NodeSeed = [u8; 32];
 
-/// Selects the hash of a padding subtree in [`derive()`]; 0 and 1 select the children.
+/// The selector for the hash of a padding subtree; 0 and 1 select the children.
 const PADDING: u8 = 2;
 
 /// The position of a node, which covers `1 << level` leaves.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::object::marking::Marking;
 use crate::object::marking_interner::MarkingInterner;
 use crate::object::unit::{Unit, UnitKind};
-use page::{PackedUnitPage, estimate_unit_bytes};
+use page::{PackedUnitPage, UnitPageIter, estimate_unit_bytes};
 
 /// Memory budget for decoded units, in bytes. Most objects fit entirely.
 const READY_BYTES: u64 = 4 << 20;
@@ -116,27 +116,8 @@ impl Units {
 
     /// Iterates over the units at the given ascending indices, unpacking only the pages that contain them.
     pub fn at<'u>(&'u self, numbers: impl Iterator<Item = usize> + 'u) -> impl Iterator<Item = UnitRef<'u>> + 'u {
-        let mut pages = self.pages.iter();
-        let mut page_units = None;
-        let mut next_number = 0;
-        let mut page_end = self.decoded.len();
-
-        numbers.map_while(move |number| {
-            // Advance to the page that holds this unit.
-            while page_end <= number {
-                let page = pages.next()?;
-                next_number = page_end;
-                page_end += page.len();
-                page_units = if number < page_end { Some(page.unpack(&self.markings)) } else { None };
-            }
-
-            let skipped = number.checked_sub(next_number)?;
-            next_number = number + 1;
-            match self.decoded.get(number) {
-                Some(unit) => Some(UnitRef(UnitStorage::Ready(unit))),
-                None => page_units.as_mut()?.nth(skipped).map(UnitRef::from_unpacked),
-            }
-        })
+        let mut cursor = UnitCursor::new(self);
+        numbers.map_while(move |number| cursor.advance_to_unit(number))
     }
 
     /// Like [`Units::at`], but yields each unit with its index.
@@ -192,6 +173,48 @@ impl Units {
     ) -> impl Iterator<Item = UnitRef<'u>> + Clone {
         let unpacked = pages.flat_map(|page| page.unpack(&self.markings)).map(UnitRef::from_unpacked);
         self.decoded.iter().map(|unit| UnitRef(UnitStorage::Ready(unit))).chain(unpacked)
+    }
+}
+
+/// Reads units at ascending indices.
+struct UnitCursor<'u> {
+    units: &'u Units,
+    later_pages: std::slice::Iter<'u, Arc<PackedUnitPage>>,
+    /// The unread units of the current page.
+    page_units: Option<UnitPageIter<&'u [Marking]>>,
+    /// The index of the first unread unit.
+    next_number: usize,
+    /// The index at which the next page begins.
+    page_end: usize,
+}
+
+impl<'u> UnitCursor<'u> {
+    fn new(units: &'u Units) -> Self {
+        Self { units, later_pages: units.pages.iter(), page_units: None, next_number: 0, page_end: units.decoded.len() }
+    }
+
+    /// Returns the unit at index `number`, or `None` if there is none or the cursor has passed it.
+    fn advance_to_unit(&mut self, number: usize) -> Option<UnitRef<'u>> {
+        self.seek_and_unpack_page(number)?;
+        let skipped = number.checked_sub(self.next_number)?;
+        self.next_number = number + 1;
+
+        match self.units.decoded.get(number) {
+            Some(unit) => Some(UnitRef(UnitStorage::Ready(unit))),
+            None => self.page_units.as_mut()?.nth(skipped).map(UnitRef::from_unpacked),
+        }
+    }
+
+    /// Moves on to the page that holds the unit at index `number`, without unpacking those before it.
+    fn seek_and_unpack_page(&mut self, number: usize) -> Option<()> {
+        let markings = self.units.markings.as_slice();
+        while self.page_end <= number {
+            let page = self.later_pages.next()?;
+            self.next_number = self.page_end;
+            self.page_end += page.len();
+            self.page_units = if number < self.page_end { Some(page.unpack(markings)) } else { None };
+        }
+        Some(())
     }
 }
 

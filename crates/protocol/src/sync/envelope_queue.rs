@@ -221,25 +221,37 @@ impl EnvelopeQueue {
 
     /// Builds at most one new request for each peer that has capacity.
     fn build_requests(&mut self) -> Vec<EnvelopeRequest> {
-        let mut out = Vec::new();
-        let is_ready = |peer: &PeerFetchQueue| peer.requests < REQUESTS_PER_PEER_MAX && !peer.queued.is_empty();
-        for (hub, peer) in self.peers.iter_mut().filter(|(_, peer)| is_ready(peer)) {
-            let mut batch = EnvelopeBatch::default();
-            for leaf in &peer.queued {
-                let Some(wanted) = self.wanted.get_mut(leaf) else { break };
-                if !batch.try_add(wanted.envelope) {
-                    break;
-                }
-                wanted.state = EnvelopeFetchState::Asked(*hub);
+        let mut requests = Vec::new();
+        for (hub, peer) in &mut self.peers {
+            if peer.requests < REQUESTS_PER_PEER_MAX && !peer.queued.is_empty() {
+                requests.push(peer.begin_next_request(*hub, &mut self.wanted));
             }
-
-            for envelope in &batch.envelopes {
-                peer.queued.remove(&envelope.leaf);
-            }
-            peer.requests += 1;
-            out.push(EnvelopeRequest { peer: *hub, envelopes: batch.envelopes });
         }
-        out
+        requests
+    }
+}
+
+impl PeerFetchQueue {
+    /// Moves as many queued envelopes as fit into one request to `hub`, and marks them as asked for.
+    fn begin_next_request(
+        &mut self,
+        hub: HubId,
+        envelopes: &mut BTreeMap<LeafPosition, QueuedEnvelope>,
+    ) -> EnvelopeRequest {
+        let mut batch = EnvelopeBatch::default();
+        for leaf in &self.queued {
+            let Some(wanted) = envelopes.get_mut(leaf) else { break };
+            if !batch.try_add(wanted.envelope) {
+                break;
+            }
+            wanted.state = EnvelopeFetchState::Asked(hub);
+        }
+
+        for envelope in &batch.envelopes {
+            self.queued.remove(&envelope.leaf);
+        }
+        self.requests += 1;
+        EnvelopeRequest { peer: hub, envelopes: batch.envelopes }
     }
 }
 

@@ -41,7 +41,7 @@ pub fn subtree_hash(nodes: &dyn NodeSource, start: u64, end: u64) -> Result<Node
     if end > TREE_SIZE_MAX || !is_subtree(start, end) {
         return Err(MerkleError::NoSubtree { start, end, size: end }.into());
     }
-    if start == end { Ok(empty_root()) } else { range_hash(nodes, start, end) }
+    if start == end { Ok(empty_root()) } else { compute_range_hash(nodes, start, end) }
 }
 
 /// Root of the first `size` leaves.
@@ -84,10 +84,10 @@ pub fn prove_subtree_inclusion(
     while end - start > 1 {
         let middle = start + left_subtree_size(end - start);
         if index.0 < middle {
-            proof.push(range_hash(nodes, middle, end)?);
+            proof.push(compute_range_hash(nodes, middle, end)?);
             end = middle;
         } else {
-            proof.push(range_hash(nodes, start, middle)?);
+            proof.push(compute_range_hash(nodes, start, middle)?);
             start = middle;
         }
     }
@@ -191,7 +191,7 @@ fn build_consistency_proof(
         let middle = low + left_subtree_size(high - low);
         if end <= middle {
             // The subtree lies within the left child, so the right one is the sibling.
-            proof.push(range_hash(nodes, middle, high)?);
+            proof.push(compute_range_hash(nodes, middle, high)?);
             high = middle;
         } else {
             if start < middle {
@@ -201,14 +201,14 @@ fn build_consistency_proof(
             }
 
             // The subtree ends in the right child, so the left one is the sibling.
-            proof.push(range_hash(nodes, low, middle)?);
+            proof.push(compute_range_hash(nodes, low, middle)?);
             low = middle;
         }
     }
 
     // Add the node that we arrived at, from which the verifier starts.
     if start_hash == StartHashPlace::InProof {
-        proof.push(range_hash(nodes, low, high)?);
+        proof.push(compute_range_hash(nodes, low, high)?);
     }
 
     // A proof lists its hashes from the bottom up.
@@ -217,7 +217,7 @@ fn build_consistency_proof(
 }
 
 /// Hash over an aligned, non-empty range.
-fn range_hash(nodes: &dyn NodeSource, start: u64, end: u64) -> Result<NodeHash, ProveError> {
+fn compute_range_hash(nodes: &dyn NodeSource, start: u64, end: u64) -> Result<NodeHash, ProveError> {
     let len = end - start;
     if len.is_power_of_two() {
         let level = len.trailing_zeros() as u8;
@@ -225,7 +225,7 @@ fn range_hash(nodes: &dyn NodeSource, start: u64, end: u64) -> Result<NodeHash, 
         return nodes.node(level, index).ok_or(ProveError::Missing { level, index });
     }
     let middle = start + left_subtree_size(len);
-    Ok(node_hash(&range_hash(nodes, start, middle)?, &range_hash(nodes, middle, end)?))
+    Ok(node_hash(&compute_range_hash(nodes, start, middle)?, &compute_range_hash(nodes, middle, end)?))
 }
 
 /// A whole tree in memory, for slots, simulations and tests.

@@ -85,7 +85,7 @@ impl Writer {
         }
     }
 
-    /// Reports the current status to each caller that has waited for `sign_wait_ms`.
+    /// Reports the status to each caller that has waited for `sign_wait_ms`, or first queues its append durably.
     pub(super) fn answer_overdue_callers(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         for (ticket, append) in &mut self.waiting {
             if append.answered || append.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {

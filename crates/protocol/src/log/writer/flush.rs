@@ -74,24 +74,28 @@ impl Writer {
 
     pub(super) fn handle_signed(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Signing(flight) if self.is_valid_checkpoint_for_head(&note, flight.flush.head) => {
+                out.push(LogWriterOutput::PersistNote(note.clone()));
+                FlushStage::PersistingNote(InFlightFlush { retry_at: None, ..flight }, note)
+            }
             FlushStage::Signing(mut flight) => {
-                let expected = flight.flush.head;
-                let matches_flush = note.checkpoint.origin == self.config.origin
-                    && note.checkpoint.size == expected.size
-                    && note.checkpoint.root == expected.root;
-                let keys = LogKeyPeriod::keys_at(&self.config.keys, note.timestamp);
-
                 // Never publish an invalid signature from a faulty token. Retry later instead.
-                if matches_flush && keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok()) {
-                    out.push(LogWriterOutput::PersistNote(note.clone()));
-                    FlushStage::PersistingNote(InFlightFlush { retry_at: None, ..flight }, note)
-                } else {
-                    flight.retry_at = Some(now.millis.saturating_add(self.config.pace.retry_ms));
-                    FlushStage::Signing(flight)
-                }
+                flight.retry_at = Some(now.millis.saturating_add(self.config.pace.retry_ms));
+                FlushStage::Signing(flight)
             }
             other => other,
         };
+    }
+
+    /// Whether `note` states `head` for this log, and is signed by the keys for its time stamp.
+    fn is_valid_checkpoint_for_head(&self, note: &SignedCheckpoint, head: Head) -> bool {
+        let checkpoint = &note.checkpoint;
+        if checkpoint.origin != self.config.origin || checkpoint.size != head.size || checkpoint.root != head.root {
+            return false;
+        }
+
+        let keys = LogKeyPeriod::keys_at(&self.config.keys, note.timestamp);
+        keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok())
     }
 
     pub(super) fn handle_note_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {

@@ -52,12 +52,20 @@ impl<'p> SplitPayload<'p> {
 
     /// Whether a unit has a restriction that it lacks in `base`.
     pub(super) fn has_new_restriction(&self, base: &Self) -> bool {
+        let pairs = self.pair_old_and_new_markings(base);
+        pairs.into_iter().any(|(old, new)| match (base.markings.get(old), self.markings.get(new)) {
+            (Some(old), Some(new)) => !old.at_least_as_strict_as(new),
+            _ => true,
+        })
+    }
+
+    /// For the units that are in both payloads, returns the distinct pairs of marking numbers: that in `base`, and that here.
+    fn pair_old_and_new_markings(&self, base: &Self) -> HashSet<(usize, usize)> {
         // A UUID may occur several times, so prefer the unit with the same content.
         let by_content: HashMap<_, u32> =
             base.units.iter().map(|unit| (unit.bytes_around_marking(), unit.marking)).collect();
         let by_uuid: HashMap<_, u32> = base.units.iter().filter_map(|unit| Some((unit.uuid?, unit.marking))).collect();
 
-        // Many units share a marking, so compare each pair of old and new marking only once.
         let mut pairs = HashSet::new();
         for unit in &self.units {
             if let Some(old_marking) = by_content.get(&unit.bytes_around_marking()).or_else(|| by_uuid.get(unit.uuid?))
@@ -65,11 +73,7 @@ impl<'p> SplitPayload<'p> {
                 pairs.insert((*old_marking as usize, unit.marking as usize));
             }
         }
-
-        pairs.into_iter().any(|(old, new)| match (base.markings.get(old), self.markings.get(new)) {
-            (Some(old), Some(new)) => !old.at_least_as_strict_as(new),
-            _ => true,
-        })
+        pairs
     }
 }
 

@@ -29,19 +29,14 @@ impl Schema for MispSchema {
         };
 
         // A field inherits the roles of every key above it.
-        let mut roles = FieldRoles::PLAIN;
-        let mut last_key = "";
-        let mut is_under_meta = false;
-        for key in path_keys(path) {
-            roles = roles | roles_of_subtree(key);
-            last_key = key;
-            is_under_meta |= key == "meta";
-        }
+        let inherited_roles = path_keys(path).map(roles_of_subtree).fold(FieldRoles::PLAIN, |all, roles| all | roles);
+        let last_key = path_keys(path).next_back().unwrap_or_default();
+        let is_under_meta = path_keys(path).any(|key| key == "meta");
 
         // The remaining rules look at the field itself. `when` gives the flag only if its condition holds.
         let ends_with_key = matches!(path.last(), Some(PathStep::Key(_)));
         let is_text_type = matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body");
-        roles
+        inherited_roles
             | roles_of_plain_tag(unit, path)
             | roles_of_last_key(unit, last_key)
             | roles_of_event_field(path, last_key)

@@ -12,7 +12,7 @@ use super::wire::{
 };
 use crate::codec::{VecWriter, encode};
 use crate::ids::NodeHash;
-use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer};
+use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer, PlacedUnit};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::seed_tree::NodePosition;
@@ -66,24 +66,18 @@ struct SelectedUnit {
 impl Selection {
     /// Asks `keep` about each unit and its attributes, and records where the disclosed units lie in the tree.
     fn new(tree: &AttributeTree<'_>, keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool) -> Self {
-        let layout = &tree.layout;
         let mut flags = Vec::with_capacity(tree.units.len() + tree.units.values());
         let mut units = Vec::new();
-        let mut region_flags = vec![false; layout.regions.len()];
+        let mut region_flags = vec![false; tree.layout.regions.len()];
 
-        // Units are visited in document order, but each takes the next free leaves in the region of its marking.
-        let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
-        for (number, (unit, &region)) in tree.units.iter().zip(&layout.unit_regions).enumerate() {
+        for (number, PlacedUnit { unit, region, first_leaf }) in tree.iter_placed_units().enumerate() {
             let start = flags.len();
             let is_disclosed = push_unit_flags(&mut flags, &unit, &|attribute| keep(number, &unit, attribute));
 
-            let Some(next_leaf) = next_leaves.get_mut(region as usize) else { continue };
-            let Some(is_region_disclosed) = region_flags.get_mut(region as usize) else { continue };
-            if is_disclosed {
-                units.push(SelectedUnit { first_leaf: *next_leaf, attribute_flags: start + 1..flags.len() });
+            if is_disclosed && let Some(is_region_disclosed) = region_flags.get_mut(region) {
+                units.push(SelectedUnit { first_leaf, attribute_flags: start + 1..flags.len() });
                 *is_region_disclosed = true;
             }
-            *next_leaf += 1 + unit.attributes.len() as u64;
         }
 
         Self { flags, units, region_flags }
@@ -297,29 +291,19 @@ impl<'t> View<'t> {
         first_marking: u32,
         visit: &mut dyn FnMut(u64, &[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
-        let layout = &self.tree.layout;
-        let marking_numbers = number_regions(regions, first_marking, layout.regions.len());
+        let marking_numbers = number_regions(regions, first_marking, self.tree.layout.regions.len());
         let mut explicit_salts = self.explicit_salts(redaction);
-
-        // Document order jumps between regions, and each fills from its start. To know where a unit sits in the tree,
-        // track the next free leaf of every region.
-        let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
         let mut remaining_flags = redaction.flags.as_slice();
         let mut encoded = Vec::new();
-        for (unit, &region) in self.tree.units.iter().zip(&layout.unit_regions) {
-            // Disclosed or not, a unit takes one leaf and one flag for itself, and one of each per attribute.
-            let leaf_count = 1 + unit.attributes.len();
-            let (flags, later_flags) = remaining_flags.split_at_checked(leaf_count).unwrap_or_default();
-            remaining_flags = later_flags;
 
-            // Advance before skipping anything, because hidden units keep their place in the tree.
-            let Some(next_leaf) = next_leaves.get_mut(region as usize) else { continue };
-            let first_leaf = *next_leaf;
-            *next_leaf += leaf_count as u64;
+        for PlacedUnit { unit, region, first_leaf } in self.tree.iter_placed_units() {
+            // Disclosed or not, a unit has one flag for itself, and one per attribute.
+            let (flags, later_flags) = remaining_flags.split_at_checked(1 + unit.attributes.len()).unwrap_or_default();
+            remaining_flags = later_flags;
 
             // Skip the unit if its region was not asked for, and so has no number, or if its own flag (the first) says
             // that it is hidden.
-            let Some(&Some(marking)) = marking_numbers.get(region as usize) else { continue };
+            let Some(&Some(marking)) = marking_numbers.get(region) else { continue };
             let Some((true, attribute_flags)) = flags.split_first() else { continue };
 
             // Encode it with only its disclosed attributes, reusing one buffer.

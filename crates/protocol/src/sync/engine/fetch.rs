@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::mirror::ActiveLogFetch;
-use super::{MirrorCommit, ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
-use crate::ids::{HubId, LeafIndex, LogId, TreeSize};
+use super::{ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
+use crate::ids::{HubId, LogId, TreeSize};
 use crate::log::checkpoint::SignedCheckpoint;
-use crate::log::package::{Package, VerifiedPackage};
+use crate::log::package::Package;
 
 impl SyncEngine {
     /// Verifies a package (a batch of entries) of `log` that peer `from` sent at our request, and appends it to the
@@ -30,11 +30,11 @@ impl SyncEngine {
         let checkpoint = fetch.head.clone();
         let verified = Package::decode(bytes)
             .and_then(|package| package.verify(self.directory.consortium(), &log, &mirror.frontier, &fetch.target));
-        let Ok(VerifiedPackage { entries, frontier }) = verified else {
+        let Ok(package) = verified else {
             return self.handle_invalid_package(step, from, log, checkpoint);
         };
 
-        if frontier.size() > end {
+        if package.frontier.size() > end {
             // The log was frozen at a smaller size while the request was under way. Drop the package without blaming
             // the peer. What is still missing is asked for again.
             mirror.fetch = None;
@@ -45,13 +45,10 @@ impl SyncEngine {
         fetch.last_progress = step.now;
         fetch.delivered = true;
 
-        // Advance our copy in memory. Its old size is the index of the first new entry.
-        let first = LeafIndex(mirror.frontier.size().0);
-        mirror.advance_to(frontier.clone(), &checkpoint);
+        let commit = mirror.append_package(log, package, checkpoint);
         self.reset_fetch_backoff(&log);
 
         // Act on any fork evidence in the entries before they are stored, so that a crash cannot lose it.
-        let commit = MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
         self.process_evidence_and_heads(step, &commit);
         step.out.push(SyncEngineOutput::Commit(Box::new(commit)));
     }

@@ -87,7 +87,7 @@ impl SyncEngine {
         EvidenceOutcome::Final
     }
 
-    /// Writes pending fork evidence to this hub's log, subject to back-off.
+    /// Asks the caller to write pending fork evidence to this hub's log, subject to back-off.
     pub(super) fn append_pending_evidence_to_log(&mut self, step: &mut StepContext<'_>) {
         for frozen in self.frozen.values_mut() {
             if let Some(share) =
@@ -177,11 +177,8 @@ impl SyncEngine {
                 continue;
             }
 
-            // Skip a local copy (mirror) that is busy, refused, or already complete.
             let mirror = self.mirrors.entry(*log).or_insert_with(Mirror::empty);
-            let local_size = mirror.frontier.size();
-            let is_busy = mirror.fetch.is_some() || mirror.fork_search.is_some();
-            if is_busy || mirror.refused || local_size >= frozen.at {
+            if !mirror.can_start_fetch(frozen.at) {
                 continue;
             }
 
@@ -196,7 +193,7 @@ impl SyncEngine {
             // the timer notice if the fetch stalls.
             let (signed_head, target) = frozen.choose_fetch_target();
             let fetch = ActiveLogFetch::with_target(peer, signed_head, target, step.now);
-            step.out.push(fetch.build_request(*log, local_size, frozen.at));
+            step.out.push(fetch.build_request(*log, mirror.frontier.size(), frozen.at));
             mirror.fetch = Some(fetch);
             self.busy.insert(*log);
         }

@@ -35,7 +35,8 @@ impl SyncEngine {
         }
     }
 
-    /// Whether the log accepts announcements and the neighbour is within its rate limit.
+    /// Returns whether the log accepts announcements and the neighbour is within its rate limit. If not, reports
+    /// `Ignore`.
     fn admit_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
         let admitted = live && !self.is_rejected_or_frozen(log) && self.try_take_neighbour_token(from, *log, step.now);

@@ -9,7 +9,7 @@ use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::heads::LogHead;
 use crate::log::key_period::LogKeyPeriod;
 use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
-use crate::sync::directory::NoteVerifyError;
+use crate::sync::directory::{KnownLog, NoteVerifyError, UnverifiedNote};
 
 impl SyncEngine {
     /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
@@ -66,33 +66,43 @@ impl SyncEngine {
             Err(_) => return Err(ProtocolViolation::Head),
         };
 
-        // Ignore a checkpoint beyond the size at which we stop following that log.
-        let is_own_log = known.hub == self.me;
-        let size = unverified.checkpoint.size;
-        if !is_own_log && self.can_ignore_head(&log, size) {
-            return Ok(());
-        }
-
-        // If our copy has the same root at that size, we only learn how much the peer holds. Skip the costly
-        // signature check.
-        if !is_own_log && step.history.root(&log, size) == Some(unverified.checkpoint.root) {
-            self.record_peer_size(from, log, size);
-            return Ok(());
-        }
-
-        // Anything else could change our state, so it needs valid signatures.
-        let head = known.verify_note(unverified, self.verifier.as_ref()).map_err(|_| ProtocolViolation::Head)?;
-        self.record_peer_size(from, log, size);
-
-        if is_own_log {
+        if known.hub == self.me {
             // Tell the writer of our log. If a peer holds more than we do, our database may have been restored from a
             // backup.
+            let head = self.verify_and_record_peer_size(from, log, known, unverified)?;
             step.out.push(SyncEngineOutput::OwnHead { from, log, head: Box::new(head) });
+            return Ok(());
+        }
+
+        // Ignore a checkpoint beyond the size at which we stop following that log.
+        let size = unverified.checkpoint.size;
+        if self.can_ignore_head(&log, size) {
+            return Ok(());
+        }
+
+        if step.history.root(&log, size) == Some(unverified.checkpoint.root) {
+            // We only learn how much of our copy the peer holds, so skip the costly signature check.
+            self.record_peer_size(from, log, size);
         } else {
             // Fetch what we lack, or investigate a contradiction.
+            let head = self.verify_and_record_peer_size(from, log, known, unverified)?;
             self.reconcile_checkpoint(step, from, log, Arc::new(head));
         }
         Ok(())
+    }
+
+    /// Verifies the signatures of a checkpoint, and records that peer `from` holds that much of `log`.
+    fn verify_and_record_peer_size(
+        &mut self,
+        from: HubId,
+        log: LogId,
+        known: &KnownLog,
+        note: UnverifiedNote,
+    ) -> Result<SignedCheckpoint, ProtocolViolation> {
+        let size = note.checkpoint.size;
+        let head = known.verify_note(note, self.verifier.as_ref()).map_err(|_| ProtocolViolation::Head)?;
+        self.record_peer_size(from, log, size);
+        Ok(head)
     }
 
     /// Whether `head` extends the log using superseded keys, which indicates key theft.

@@ -11,6 +11,7 @@ use crate::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::evidence::EvidenceShare;
 use crate::log::merkle::Frontier;
+use crate::log::package::VerifiedPackage;
 use crate::sync::announcement::VerifiedAnnouncement;
 
 /// A fetch that has made no progress for this long is given to another peer, in seconds.
@@ -161,13 +162,22 @@ impl Mirror {
         MirrorCommit { log, first: LeafIndex(local_size.0), entries, frontier, checkpoint, inline }
     }
 
-    /// Moves the mirror on to `frontier`, which was verified to be consistent with `head`.
-    pub(super) fn advance_to(&mut self, frontier: Frontier, head: &Arc<SignedCheckpoint>) {
-        self.frontier = frontier;
-        self.head = Some(head.clone());
-        if self.frontier.size() == head.checkpoint.size {
-            self.complete = Some(head.clone());
+    /// Advances over a package that was verified to be consistent with `checkpoint`, and returns what to store.
+    pub(super) fn append_package(
+        &mut self,
+        log: LogId,
+        package: VerifiedPackage,
+        checkpoint: Arc<SignedCheckpoint>,
+    ) -> MirrorCommit {
+        let VerifiedPackage { entries, frontier } = package;
+        let first = LeafIndex(self.frontier.size().0);
+
+        self.frontier = frontier.clone();
+        self.head = Some(checkpoint.clone());
+        if frontier.size() == checkpoint.checkpoint.size {
+            self.complete = Some(checkpoint.clone());
         }
+        MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() }
     }
 
     /// The newest fully stored checkpoint, if it has at least `other_size` leaves or covers the whole mirror.
@@ -186,7 +196,8 @@ impl Mirror {
         self.queued.clear();
     }
 
-    /// Freezes the mirror at `end`. Fetches below that size and any fork search continue.
+    /// Cancels the work that a freeze at `end` makes pointless. Fetches below that size and any fork search
+    /// continue.
     pub(super) fn freeze_at(&mut self, end: TreeSize) {
         self.queued.clear();
         if self.frontier.size() >= end {
@@ -204,6 +215,11 @@ impl Mirror {
 
     pub(super) fn has_reached_target(&self) -> bool {
         self.target.as_ref().is_none_or(|target| target.checkpoint.size <= self.frontier.size())
+    }
+
+    /// Whether the mirror lacks entries below `end`, and is neither refused nor in a fetch or fork search.
+    pub(super) fn can_start_fetch(&self, end: TreeSize) -> bool {
+        self.fetch.is_none() && self.fork_search.is_none() && !self.refused && self.frontier.size() < end
     }
 
     pub(super) fn is_busy(&self) -> bool {

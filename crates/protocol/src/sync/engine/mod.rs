@@ -201,26 +201,33 @@ impl SyncEngine {
     }
 
     fn handle_tick(&mut self, step: &mut StepContext<'_>) {
-        let now = step.now;
-        for (hub, peer) in &mut self.peers {
-            if now.0.saturating_sub(peer.heads_asked.0) >= HEADS_COMPARE_S {
-                peer.heads_asked = now;
-                step.out.push(SyncEngineOutput::AskHeads(*hub));
-            }
-        }
-
-        for log in self.list_busy_logs() {
-            if let Some(peer) = self.mirrors.get(&log).and_then(|mirror| mirror.find_stalled_peer(now)) {
-                self.stop_fetching_from(peer, log);
-                self.start_fetch(step, log);
-            }
-        }
-
+        self.request_due_peer_heads(step);
+        self.restart_stalled_fetches(step);
         self.retry_stalled_searches(step);
         self.verify_all_pending_evidence(step);
         self.search_earlier_fork_points(step);
         self.fetch_frozen_logs(step);
         self.append_pending_evidence_to_log(step);
+    }
+
+    /// Asks for the heads of each peer that was last asked at least [`HEADS_COMPARE_S`] seconds ago.
+    fn request_due_peer_heads(&mut self, step: &mut StepContext<'_>) {
+        for (hub, peer) in &mut self.peers {
+            if step.now.0.saturating_sub(peer.heads_asked.0) >= HEADS_COMPARE_S {
+                peer.heads_asked = step.now;
+                step.out.push(SyncEngineOutput::AskHeads(*hub));
+            }
+        }
+    }
+
+    /// Gives each fetch that makes no progress to another peer.
+    fn restart_stalled_fetches(&mut self, step: &mut StepContext<'_>) {
+        for log in self.list_busy_logs() {
+            if let Some(peer) = self.mirrors.get(&log).and_then(|mirror| mirror.find_stalled_peer(step.now)) {
+                self.stop_fetching_from(peer, log);
+                self.start_fetch(step, log);
+            }
+        }
     }
 
     /// The logs with a running fetch, fork search or pending evidence. Tracked so that a tick need not scan all mirrors; code that
