@@ -7,7 +7,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::cache::ObjectProfile;
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;

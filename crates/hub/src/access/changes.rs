@@ -13,7 +13,7 @@ use data_encoding::HEXLOWER;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
 use super::reader::Reader;
-use crate::catalog::{Change, ChangeKind, Cursor};
+use crate::catalog::{Change, ChangeKind, Cursor, Feed};
 
 type FeedItemResult = Result<(String, VisibleObject), StoreError>;
 
@@ -61,22 +61,26 @@ impl Reader<'_> {
         // The feed is read lazily, so that a caller who stops early pays only for the pages that it needed.
         let mut feed = catalog.changes_after(start, FEED_PAGE);
         let mut changes = Vec::<Change>::new().into_iter();
-        let mut next_visible = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
-            loop {
-                if let Some(item) = self.take_next_visible(&mut changes)? {
-                    return Ok(Some(item));
-                }
+        Ok(Some(std::iter::from_fn(move || self.read_next_visible_addition(&mut feed, &mut changes).transpose())))
+    }
 
-                // This page is used up. Load the next, unless the request was cancelled or the feed has ended.
-                if self.is_cancelled() {
-                    return Ok(None);
-                }
-                let Some(page) = feed.next() else { return Ok(None) };
-                changes = page?.items.into_iter();
+    /// The next visible object in `changes`, which is refilled from `feed`. `None` at the end, or once cancelled.
+    fn read_next_visible_addition(
+        &self,
+        feed: &mut Feed<'_>,
+        changes: &mut std::vec::IntoIter<Change>,
+    ) -> Result<Option<(String, VisibleObject)>, StoreError> {
+        loop {
+            if let Some(item) = self.take_next_visible(changes)? {
+                return Ok(Some(item));
             }
-        };
+            if self.is_cancelled() {
+                return Ok(None);
+            }
 
-        Ok(Some(std::iter::from_fn(move || next_visible().transpose())))
+            let Some(page) = feed.next() else { return Ok(None) };
+            *changes = page?.items.into_iter();
+        }
     }
 
     /// Consumes changes up to the first that adds a visible object. Returns the cursor after it, and the object.

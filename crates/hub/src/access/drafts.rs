@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;

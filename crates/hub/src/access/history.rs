@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::decision::{ReadGrant, Visibility};
+use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;

@@ -6,7 +6,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;

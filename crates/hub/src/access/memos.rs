@@ -7,7 +7,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
 use super::cache::Memo;
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;

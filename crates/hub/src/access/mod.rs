@@ -22,6 +22,7 @@ mod decision;
 mod default_pap;
 mod drafts;
 mod extracts;
+mod grant;
 mod handle;
 mod history;
 mod inventory;
@@ -54,11 +55,11 @@ pub use correlation::{
     COMMON_ABOVE, Correlation, CorrelationHit, EntityTerms, FEATURES_MAX, NameMatch, ObjectNames, RELATED_MAX,
     SharedFeature,
 };
-pub use decision::{ReadGrant, Visibility};
 pub use default_pap::DefaultPap;
 #[cfg(test)]
 pub(crate) use extracts::load_decryptable_layer_rows;
 pub use extracts::{Extract, ExtractKind, Extracted, Extractor, RowWriter, ScannedObject};
+pub use grant::{ReadGrant, Visibility};
 pub use handle::ObjectHandle;
 pub use history::{Unavailability, UnitHistory};
 pub use inventory::{ChangePage, LiveVersion};

@@ -55,7 +55,7 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-use super::decision::{ReadGrant, Visibility};
+use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use crate::catalog::{SearchTerm, is_in_beginning};

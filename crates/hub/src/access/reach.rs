@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use minicbor::Encode;
 
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use super::service::AccessService;

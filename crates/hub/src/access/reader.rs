@@ -88,7 +88,8 @@ impl Reader<'_> {
         Self { decider: AccessDecider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
     }
 
-    /// Returns a copy whose output is treated as [outside](OutputTarget::outside), for a caller that forwards the results.
+    /// Returns a copy whose output is treated as [a third party's](OutputTarget::for_third_party), for a caller
+    /// that forwards the results.
     pub fn for_forwarding(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.output = self.output().for_forwarding();

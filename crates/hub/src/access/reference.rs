@@ -3,7 +3,7 @@
 use cresset_interop::background::is_catalogue;
 
 use super::cache::Memo;
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::open::AuthorisedView;
 use super::reader::Reader;
 

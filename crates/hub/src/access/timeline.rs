@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
 use super::open::AuthorisedView;
@@ -50,6 +50,11 @@ impl<'q> TimelineSearch<'q> {
 
     fn has_terms(&self) -> bool {
         self.group_count > 0
+    }
+
+    /// Whether the beginning of an object is enough. Not for STIX: only the whole bundle tells if it is a catalogue.
+    fn accepts_beginning_of(&self, handle: &ObjectHandle) -> bool {
+        self.tries_beginning && handle.media_type() != Some(STIX_MEDIA_TYPE)
     }
 }
 
@@ -210,30 +215,43 @@ impl Reader<'_> {
         search: &TimelineSearch<'_>,
         handle: &ObjectHandle,
         grant: &ReadGrant,
-        mut opened: Option<AuthorisedView>,
+        opened: Option<AuthorisedView>,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        // Try the beginning alone. Not for STIX: only the whole bundle tells whether it is a mere reference
-        // catalogue.
-        let may_cut = search.tries_beginning && handle.media_type() != Some(STIX_MEDIA_TYPE);
-        if opened.is_none() && may_cut {
-            opened =
-                self.open_granted_beginning(handle, grant)?.filter(|view| self.has_terms_in_beginning(search, view));
-        }
+        let opened = match opened {
+            None => self.open_smallest_matching_part(search, handle, grant)?,
+            opened => opened,
+        };
+        Ok(opened.map(|authorised| self.truncate_if_beginning_matches(search, authorised)))
+    }
 
-        // Otherwise open the elements that have a term, or everything if the query asks for that.
-        if opened.is_none() {
-            opened = self.open_whole_or_matching(search, handle, grant)?;
+    /// Opens only the beginning of an object if that is enough to match, and otherwise all that the search needs.
+    fn open_smallest_matching_part(
+        &self,
+        search: &TimelineSearch<'_>,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        if search.accepts_beginning_of(handle)
+            && let Some(beginning) = self.open_granted_beginning(handle, grant)?
+            && self.has_terms_in_beginning(search, &beginning)
+        {
+            return Ok(Some(beginning));
         }
-        let Some(authorised) = opened else { return Ok(None) };
+        self.open_whole_or_matching(search, handle, grant)
+    }
 
-        // If more than the beginning was opened, cut it the same way. Otherwise differences in ranks and snippets
-        // would tell the reader whether anything is hidden.
+    /// Cuts a long view as if only its beginning had been opened. Otherwise differences in ranks and snippets would
+    /// tell the reader whether anything is hidden.
+    fn truncate_if_beginning_matches(&self, search: &TimelineSearch<'_>, authorised: AuthorisedView) -> AuthorisedView {
         let is_long = authorised.view().units().len() > BEGINNING_UNITS;
-        if may_cut && is_long && self.has_terms_in_beginning(search, &authorised) {
+        if search.accepts_beginning_of(authorised.handle())
+            && is_long
+            && self.has_terms_in_beginning(search, &authorised)
+        {
             let schema = self.access.schema_of(authorised.view());
-            return Ok(Some(authorised.truncate_to_beginning(schema)));
+            return authorised.truncate_to_beginning(schema);
         }
-        Ok(Some(authorised))
+        authorised
     }
 
     /// Opens the whole object if the query asks for that, and otherwise only the elements that have a term.

@@ -25,6 +25,9 @@ const ENTRIES_MAX: usize = 10_000;
 /// Bytes of all imported lists.
 const LISTS_BYTES_MAX: usize = 256 << 20;
 
+/// The name of a row and its new value; `None` deletes it.
+type RowChange = (String, Option<Vec<u8>>);
+
 #[derive(Clone, Default)]
 pub(super) struct StoredBenignEntries {
     revision: Option<Vec<u8>>,
@@ -101,18 +104,8 @@ impl StoredBenignEntries {
         store: &Store,
         file: Option<(String, Vec<u8>)>,
     ) -> Result<(), ServiceError> {
-        // Drop the unused lists. In `rows`, a value of `None` deletes that key.
-        let named: BTreeSet<&String> = self.entries.iter().filter_map(|entry| entry.sha256.as_ref()).collect();
-        let unused = self.lists.keys().filter(|sha256| !named.contains(sha256));
-        let mut rows: Vec<(String, Option<Vec<u8>>)> = unused.map(|sha256| (format!("{LIST}{sha256}"), None)).collect();
-        self.lists.retain(|sha256, _| named.contains(sha256));
-        if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
-            return Err(ServiceError::usage_error(format!(
-                "the imported lists would exceed {} MiB",
-                LISTS_BYTES_MAX >> 20
-            ))
-            .with_hint("remove one with `cresset benign remove NAME`"));
-        }
+        let mut rows = self.remove_unused_lists();
+        self.check_total_list_size()?;
 
         // Refusals get a row of their own: release 0.3.0 cannot parse them, and would lose every entry beside them.
         let (refusals, others): (Vec<&BenignEntry>, Vec<&BenignEntry>) =
@@ -130,6 +123,24 @@ impl StoredBenignEntries {
         rows.extend(file.map(|(sha256, json)| (format!("{LIST}{sha256}"), Some(json))));
         rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);
         Ok(store.cursors.change_cursors(rows)?)
+    }
+
+    /// Removes the imported lists that no entry names, and returns the deletions of their rows.
+    fn remove_unused_lists(&mut self) -> Vec<RowChange> {
+        let named: BTreeSet<&String> = self.entries.iter().filter_map(|entry| entry.sha256.as_ref()).collect();
+        let unused = self.lists.keys().filter(|sha256| !named.contains(sha256));
+        let deletions = unused.map(|sha256| (format!("{LIST}{sha256}"), None)).collect();
+        self.lists.retain(|sha256, _| named.contains(sha256));
+        deletions
+    }
+
+    /// Fails if the imported lists together exceed [`LISTS_BYTES_MAX`].
+    fn check_total_list_size(&self) -> Result<(), ServiceError> {
+        if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
+            let message = format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20);
+            return Err(ServiceError::usage_error(message).with_hint("remove one with `cresset benign remove NAME`"));
+        }
+        Ok(())
     }
 }
 

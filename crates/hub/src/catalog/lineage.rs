@@ -46,6 +46,14 @@ pub(crate) struct DerivedVersion {
     pub(crate) source: LineageSource,
 }
 
+impl DerivedVersion {
+    /// The name of the row that lists it among the dependents of its source.
+    fn row_key(&self) -> String {
+        let Self { uuid, version, source } = self;
+        format!("{DEPENDENTS}{}/{uuid}/{:020}", source.row_key(), version.0)
+    }
+}
+
 impl LineageSource {
     pub(crate) fn from_record(record: &ObjectRecord) -> Self {
         Self { uuid: record.object.uuid, version: record.object.version, origin: record.origin }
@@ -139,12 +147,14 @@ pub(crate) fn store_sources(
         return Ok(());
     }
 
-    let name = |source: &LineageSource| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.row_key(), version.0);
     let mut rows = vec![(sources_key(&uuid, version), Some(codec::encode(&all)))];
-    rows.extend(before.unwrap_or_default().difference(&all).map(|source| (name(source), None)));
-    rows.extend(
-        all.into_iter().map(|source| (name(&source), Some(codec::encode(&DerivedVersion { uuid, version, source })))),
-    );
+    for &source in before.unwrap_or_default().difference(&all) {
+        rows.push((DerivedVersion { uuid, version, source }.row_key(), None));
+    }
+    for source in all {
+        let dependent = DerivedVersion { uuid, version, source };
+        rows.push((dependent.row_key(), Some(codec::encode(&dependent))));
+    }
     catalog.store.cursors.change_cursors(rows)
 }
 

@@ -20,12 +20,7 @@ impl Catalog {
         let mut results = self.store.catalog.few_candidates(&groups.concat(), limit)?.into_iter();
         let mut candidates = Vec::new();
         for hashes in &groups {
-            let per_hash = Vec::from_iter(results.by_ref().take(hashes.len()));
-            // One hash with too many objects makes the whole term too common.
-            match per_hash.into_iter().collect::<Option<Vec<_>>>() {
-                Some(uuids) if !hashes.is_empty() => candidates.push(Some(uuids.concat())),
-                _ => candidates.push(None),
-            }
+            candidates.push(merge_if_all_rare(results.by_ref().take(hashes.len()).collect()));
         }
         Ok(candidates)
     }
@@ -43,4 +38,12 @@ impl Catalog {
         }
         Ok(groups)
     }
+}
+
+/// Joins the candidates for the hashes of one term. `None` if it has no hash, or any hash has too many objects.
+fn merge_if_all_rare(per_hash: Vec<Option<Vec<ObjectUuid>>>) -> Option<Vec<ObjectUuid>> {
+    if per_hash.is_empty() {
+        return None;
+    }
+    Some(per_hash.into_iter().collect::<Option<Vec<_>>>()?.concat())
 }

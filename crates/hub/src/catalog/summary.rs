@@ -147,14 +147,7 @@ impl Authorship {
     fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit, class: usize) {
         let dates = StatedDates::of_unit_in(schema, unit);
         if !dates.is_empty() {
-            match self.dates.binary_search_by_key(&class, |(class, _)| *class) {
-                Ok(at) => {
-                    if let Some((_, known)) = self.dates.get_mut(at) {
-                        *known = known.merge(dates);
-                    }
-                }
-                Err(at) => self.dates.insert(at, (class, dates)),
-            }
+            self.merge_dates(class, dates);
         }
 
         if matches!(unit.kind, UnitKind::Container | UnitKind::Other)
@@ -162,6 +155,18 @@ impl Authorship {
             && texts(schema, unit, FieldRoles::CREATOR_ID | FieldRoles::CREATOR_NAME).next().is_some()
         {
             self.creator_classes.push(class);
+        }
+    }
+
+    /// Merges dates into those of a class, and keeps the classes sorted.
+    fn merge_dates(&mut self, class: usize, dates: StatedDates) {
+        match self.dates.binary_search_by_key(&class, |(class, _)| *class) {
+            Ok(at) => {
+                if let Some((_, known)) = self.dates.get_mut(at) {
+                    *known = known.merge(dates);
+                }
+            }
+            Err(at) => self.dates.insert(at, (class, dates)),
         }
     }
 }

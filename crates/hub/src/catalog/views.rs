@@ -38,6 +38,22 @@ pub(crate) struct ReleasedView {
     pub(crate) is_release_lost: bool,
 }
 
+impl ReleasedView {
+    /// The view at one leaf of a release whose record is intact.
+    fn from_leaf(release: &ObjectRef, index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>) -> Self {
+        Self {
+            leaf: LeafRef { log: release.log, index, leaf: leaf.hash() },
+            version: release.version,
+            is_direct: leaf.kind != LeafKind::Publish,
+            hubs: hubs.into_iter().collect(),
+
+            // The entry of a view holds the digest of its encrypted envelope. The RELEASE entry has no envelope.
+            envelope: (index != release.index).then_some(HeaderDigest(leaf.binding.0)),
+            is_release_lost: false,
+        }
+    }
+}
+
 /// Orders a local copy's units as in its decision table, with the top-level unit first. An imported view may have it elsewhere.
 pub(crate) fn to_planned_order(units: &Units) -> Units {
     let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
@@ -100,37 +116,27 @@ impl Catalog {
     /// RELEASE entry (a leaf) with the decision, and then one entry for each view: the version as redacted for one
     /// group of hubs. Returns those views with their recipients, or the RELEASE entry itself if there are none.
     pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
-        let log = object.log;
-        let release_index = object.index;
-
         // The decision's record says how many views there are. It may have been lost.
-        let release =
-            self.store.logs.opening(&log, release_index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
-        let is_release_lost = release.is_none();
-
-        let new_view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| ReleasedView {
-            leaf: LeafRef { log, index, leaf: leaf.hash() },
-            version: object.version,
-            is_direct: leaf.kind != LeafKind::Publish,
-            hubs: hubs.into_iter().collect(),
-
-            // The entry of a view holds the digest of its encrypted envelope. The RELEASE entry has no envelope.
-            envelope: (index != release_index).then_some(HeaderDigest(leaf.binding.0)),
-            is_release_lost,
-        };
-
-        // A version that went to nobody has no views, so its RELEASE leaf stands for it.
-        let count = release.map_or(0, |release| u64::from(release.views));
-        if count == 0 {
-            return Ok(vec![new_view(release_index, &self.store.logs.entry(&log, release_index)?.leaf, Vec::new())]);
+        let opening = self.store.logs.opening(&object.log, object.index)?;
+        let release = opening.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+        let count = release.as_ref().map_or(0, |release| u64::from(release.views));
+        if count > 0 {
+            return self.load_views_with_recipients(object, count);
         }
 
-        // Views and recipient groups are in the same order, so pair them up. If the table of recipients is lost,
-        // the views name none.
-        let mut recipients = self.load_recipient_groups(object)?.into_iter();
+        // Without any known view, the RELEASE leaf stands for the version.
+        let leaf = self.store.logs.entry(&object.log, object.index)?.leaf;
+        let view = ReleasedView::from_leaf(object, object.index, &leaf, Vec::new());
+        Ok(vec![ReleasedView { is_release_lost: release.is_none(), ..view }])
+    }
+
+    /// The `count` views of a release. If its table of recipients is lost, they name none.
+    fn load_views_with_recipients(&self, release: &ObjectRef, count: u64) -> Result<Vec<ReleasedView>, StoreError> {
+        // Views and recipient groups are in the same order.
+        let mut recipients = self.load_recipient_groups(release)?.into_iter();
         let mut views = Vec::new();
-        for (index, leaf) in self.load_view_leaves(object, count)? {
-            views.push(new_view(index, &leaf, recipients.next().unwrap_or_default()));
+        for (index, leaf) in self.load_view_leaves(release, count)? {
+            views.push(ReleasedView::from_leaf(release, index, &leaf, recipients.next().unwrap_or_default()));
         }
         Ok(views)
     }

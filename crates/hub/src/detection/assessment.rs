@@ -83,6 +83,11 @@ impl CombinedVerdict {
             _ => report.until,
         }
     }
+
+    /// Whether a report has started at `time`, and has not ended.
+    fn is_report_valid_at(self, report: &IndicatorReport, time: u32) -> bool {
+        (report.from..self.validity_end(report)).contains(&time)
+    }
 }
 
 /// When the reports of a value are valid. Each is valid now, starts later, or has ended.
@@ -93,6 +98,15 @@ struct ReportPeriods {
 }
 
 impl ReportPeriods {
+    /// Takes in a report that ends at `end` and is not valid at `time`: it starts later, or has ended.
+    fn add_invalid_report(&mut self, report: &IndicatorReport, end: u32, time: u32) {
+        if time < end {
+            self.next_start = self.next_start.min(report.from);
+        } else {
+            self.last_end = self.last_end.max(end);
+        }
+    }
+
     /// A false positive overrides every report. Otherwise one valid report is enough.
     fn find_exclusion_reason(&self, sightings: CombinedVerdict) -> Option<ExclusionReason> {
         match sightings.verdict {
@@ -117,20 +131,17 @@ pub fn assess_reports(
     // Feedback on the value (sightings), such as "false positive" or "expired", can end a report's validity early.
     let sightings = CombinedVerdict::from_reports(reports.clone().map(|(_, report)| report));
     let time = to_u32_seconds(now);
-    let is_valid = |report: &IndicatorReport| (report.from..sightings.validity_end(report)).contains(&time);
 
     // Each report is valid now, starts later, or has ended.
     let mut assessment = ValueAssessment::without_reports(now);
     let mut periods = ReportPeriods { has_valid: false, next_start: NEVER, last_end: 0 };
     for (_, report) in reports.clone() {
         let end = sightings.validity_end(&report);
-        if is_valid(&report) {
+        if sightings.is_report_valid_at(&report, time) {
             periods.has_valid = true;
             assessment.add_valid_report(&report, end);
-        } else if time < end {
-            periods.next_start = periods.next_start.min(report.from);
         } else {
-            periods.last_end = periods.last_end.max(end);
+            periods.add_invalid_report(&report, end, time);
         }
     }
 
@@ -140,7 +151,7 @@ pub fn assess_reports(
 
     // Only valid reports count as sources.
     if periods.has_valid {
-        assessment.set_hub_and_source_counts(reports.filter(|(_, report)| is_valid(report)));
+        assessment.set_hub_and_source_counts(reports.filter(|(_, report)| sightings.is_report_valid_at(report, time)));
     }
     assessment
 }

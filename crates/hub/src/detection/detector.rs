@@ -2,17 +2,17 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fmt::{self, Display, Formatter};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cresset_interop::benign::{BenignReason, Guard};
+use cresset_interop::benign::Guard;
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
 use super::assessment::{ExclusionReason, ValueAssessment, assess_reports};
+use super::decision::DetectionDecision;
 use super::report::IndicatorReport;
 use crate::access::{AuthorisedView, Memo, ObjectHandle, ObjectSource, Query, Reader, SearchTerm, SourceGrouper};
 use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, canonical_values};
@@ -22,21 +22,6 @@ const LOOKUP_BATCH: usize = 1_024;
 /// Limits of an assessor's two caches. A cache that exceeds its limit is cleared.
 const CACHED_VALUES_MAX: usize = 200_000;
 const CACHED_REPORTS_MAX: usize = 1_000_000;
-
-/// Whether an indicator may be used for detection, and its score.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DetectionDecision {
-    /// Why it is left out; `None` if it is fit for detection.
-    pub exclusion: Option<ExclusionReason>,
-    /// The score of `assessment`.
-    pub score: u8,
-    /// When the clock alone may change `exclusion`, in POSIX seconds.
-    pub changes_at: Option<u64>,
-    /// The assessment of its value. Other objects are fully considered only [with scores](IndicatorAssessor::with_scores).
-    pub assessment: ValueAssessment,
-    /// Why the value is known as benign, if it is.
-    pub benign: Option<BenignReason>,
-}
 
 /// Assesses indicators for one reader at one time. It caches what it reads, so create one for each request or pass.
 pub struct IndicatorAssessor<'a> {
@@ -432,23 +417,6 @@ impl<'a> IndicatorAssessor<'a> {
             }
         }
         Ok(())
-    }
-}
-
-impl DetectionDecision {
-    /// Whether detection systems may act on the indicator.
-    pub fn is_fit_for_detection(&self) -> bool {
-        self.exclusion.is_none()
-    }
-}
-
-impl Display for DetectionDecision {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        match (self.exclusion, &self.benign) {
-            (_, Some(reason)) => write!(out, "{}: {reason}", ExclusionReason::Benign),
-            (Some(exclusion), None) => write!(out, "{exclusion}"),
-            (None, None) => write!(out, "{}", self.assessment),
-        }
     }
 }
 

@@ -4,6 +4,7 @@
 //! [`IndicatorAssessor`] looks up the reports that a reader may see, and excludes benign values.
 
 mod assessment;
+mod decision;
 mod detector;
 mod model;
 mod report;
@@ -11,7 +12,8 @@ mod report;
 mod tests;
 
 pub use assessment::{ExclusionReason, ValueAssessment, assess_reports};
-pub use detector::{DetectionDecision, IndicatorAssessor};
+pub use decision::DetectionDecision;
+pub use detector::IndicatorAssessor;
 pub use model::{DecayModel, RECOMMENDED_MIN_SCORE, SCORE_MAX, parse_min_score};
 pub use report::{IndicatorReport, StatedTimes};
 

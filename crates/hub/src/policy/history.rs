@@ -100,20 +100,32 @@ pub(super) fn check_for_changes(
     log: &LogId,
     known: Option<TreeSize>,
 ) -> Result<(TreeSize, bool), StoreError> {
-    // The queue is read first, as in `changes`.
+    // Read the queue first, so that a leaf that is sequenced meanwhile is never missed.
     let is_queued = !store.queued_entries(LeafKind::Policy)?.is_empty();
     let size = store.logs.log_size(log)?;
-    let Some(known) = known.filter(|known| !is_queued && *known <= size) else { return Ok((size, true)) };
+    let may_have_changed = match known {
+        Some(known) if !is_queued && known <= size => may_have_policy_leaf_between(store, log, known, size)?,
+        _ => true,
+    };
+    Ok((size, may_have_changed))
+}
 
-    let mut at = known.0;
-    while at < size.0 {
-        let entries = store.logs.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
+/// Whether the leaves that were added between two sizes of a log include a POLICY leaf, or some are missing.
+fn may_have_policy_leaf_between(
+    store: &Store,
+    log: &LogId,
+    start: TreeSize,
+    end: TreeSize,
+) -> Result<bool, StoreError> {
+    let mut at = start.0;
+    while at < end.0 {
+        let entries = store.logs.entries(log, at..(at + ENTRIES_PER_READ).min(end.0))?;
         if entries.is_empty() || entries.iter().any(|entry| entry.leaf.kind == LeafKind::Policy) {
-            return Ok((size, true));
+            return Ok(true);
         }
         at += entries.len() as u64;
     }
-    Ok((size, false))
+    Ok(false)
 }
 
 pub(super) struct LogGenerations {

@@ -96,8 +96,8 @@ fn find_highest_version(policy: &PolicyService, adopted: &[Option<PolicyDigest>]
     Ok(highest)
 }
 
-/// The deadline for a second approval, if one is needed. Otherwise one operator could lift a second-person rule,
-/// publish, and restore it.
+/// Records an operator's approval if the change lifts a second-person rule, and returns the deadline if another is
+/// still needed. Otherwise one operator could lift the rule, publish, and restore it.
 fn second_approval_deadline(
     policy: &PolicyService,
     engine: &Engine,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cresset_interop::ParsedObject;
 use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, SIGHTINGS_MEDIA_TYPE, batch};
-use cresset_policy::Addressing;
+use cresset_policy::{Addressing, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -193,6 +193,28 @@ fn fail_if_transient(outcome: ExecutionOutcome) -> Result<(), ServiceError> {
     }
 }
 
+/// Which hubs one release gave each unit to.
+struct UnitRecipients {
+    class_by_unit: Vec<u32>,
+    classes_by_hub: Vec<(HubId, BTreeSet<u32>)>,
+}
+
+impl UnitRecipients {
+    fn from_table(table: &ReleaseAudit) -> Self {
+        let recipients = table.recipients.iter().enumerate();
+        Self {
+            class_by_unit: Vec::from_iter(table.unit_classes()),
+            classes_by_hub: recipients.map(|(at, recipient)| (recipient.hub, table.released_classes(at))).collect(),
+        }
+    }
+
+    /// The hubs that got the unit at this position of the decision table.
+    fn list_for_unit(&self, unit: usize) -> Vec<HubId> {
+        let Some(class) = self.class_by_unit.get(unit) else { return Vec::new() };
+        self.classes_by_hub.iter().filter(|(_, released)| released.contains(class)).map(|(hub, _)| *hub).collect()
+    }
+}
+
 /// For the sighted attributes of an event: its effective marking, and the hubs that may be told of sightings.
 #[derive(Default)]
 struct SightingRoutes {
@@ -233,21 +255,8 @@ impl SightingRoutes {
         sighted: &[SearchTerm],
     ) -> Result<Self, ServiceError> {
         let (record, releases) = PublishedVersion::find_releases(&service.publisher, event)?;
-        let mut tables = Vec::new();
-        for table in releases.iter().map(|release| &release.table) {
-            let given =
-                table.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, table.released_classes(at)));
-            tables.push((Vec::from_iter(table.unit_classes()), Vec::from_iter(given)));
-        }
-
-        let recipients = |unit: usize| {
-            let mut hubs = BTreeSet::new();
-            for (classes, given) in &tables {
-                let Some(class) = classes.get(unit) else { continue };
-                hubs.extend(given.iter().filter(|(_, released)| released.contains(class)).map(|(hub, _)| *hub));
-            }
-            hubs
-        };
+        let tables = Vec::from_iter(releases.iter().map(|release| UnitRecipients::from_table(&release.table)));
+        let recipients = |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_for_unit(unit)));
         Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })
     }
 

@@ -99,29 +99,16 @@ impl SightingService {
         handle: &ObjectHandle,
         hidden: HiddenAttributes,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        let sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
-
-        // "Seen" counts only for attributes whose times the reader may see. Listing those (`timed`) opens the
-        // object, so skip that if there is no such report, or all times are visible.
-        let has_seen = sightings.iter().any(|reported| reported.sighting.kind == SightingKind::Seen);
-        let shows_all_times = has_seen
-            && hidden == HiddenAttributes::Tolerated
-            && reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
-        let timed = if has_seen && !shows_all_times { reader.attributes_with_visible_times(handle)? } else { None };
+        let mut sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
+        remove_seen_with_hidden_times(&mut sightings, reader, handle, hidden)?;
 
         // Keep the newest time of each kind. `decisions` caches policy's answer for each reporting hub and marking.
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
         let mut decisions = HashMap::new();
         for reported in &sightings {
-            let attribute = reported.sighting.attribute;
-            let shows_times = shows_all_times || timed.as_ref().is_some_and(|timed| timed.contains(&attribute));
-            if reported.sighting.kind == SightingKind::Seen && !shows_times {
-                continue;
-            }
-
             if may_count(reader, reported, &mut decisions) {
                 let times = LatestSightingTimes::from_sighting(reported);
-                summaries.entry(attribute).or_default().add_sighting(reported, times);
+                summaries.entry(reported.sighting.attribute).or_default().add_sighting(reported, times);
             }
         }
         Ok(summaries)
@@ -152,6 +139,30 @@ impl SightingService {
         cache.position = Some(position);
         Ok(cache.objects.clone())
     }
+}
+
+/// Removes the "seen" reports of attributes whose times the reader may not see.
+fn remove_seen_with_hidden_times(
+    sightings: &mut Vec<ReportedSighting>,
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+    hidden: HiddenAttributes,
+) -> Result<(), StoreError> {
+    // Listing the attributes opens the object, so skip that if there is no such report, or all times are visible.
+    if !sightings.iter().any(|reported| reported.sighting.kind == SightingKind::Seen) {
+        return Ok(());
+    }
+    if hidden == HiddenAttributes::Tolerated
+        && reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times())
+    {
+        return Ok(());
+    }
+
+    let timed = reader.attributes_with_visible_times(handle)?;
+    sightings.retain(|ReportedSighting { sighting, .. }| {
+        sighting.kind != SightingKind::Seen || timed.as_ref().is_some_and(|timed| timed.contains(&sighting.attribute))
+    });
+    Ok(())
 }
 
 /// Whether a sighting counts for a reader. `decisions` caches what policy says for each hub and marking.

@@ -18,7 +18,7 @@ use crate::catalog::title;
 
 /// Maximum number of plain tags, and of names of each kind, that a fingerprint keeps as text.
 const NAMES_MAX: usize = 32;
-/// A longer tag is no name.
+/// A longer tag is not a name.
 const TAG_BYTES_MAX: usize = 64;
 
 /// Secret, so that nobody can make two features collide.
@@ -176,7 +176,8 @@ impl FeatureFingerprint {
             == Some(OccurrenceEffect::Supports)
     }
 
-    /// Returns the entries of the sorted list `sought` whose keys are in this signature. Iterates over the shorter list.
+    /// Returns the entries of the sorted list `sought` whose keys are in this fingerprint. Iterates over the
+    /// shorter list.
     pub(super) fn intersect_keys<T: Copy>(&self, sought: &[(FeatureKey, T)]) -> Vec<(T, OccurrenceEffect)> {
         if self.keys.len() < sought.len() {
             self.keys.iter().filter_map(|(key, effect)| Some((find_by_key(sought, key)?, *effect))).collect()

@@ -28,7 +28,7 @@ pub use self::names::{EntityTerms, NameMatch};
 use self::rank::Overlap;
 pub use self::selection::FEATURES_MAX;
 use self::selection::FeatureSelection;
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
 use super::open::AuthorisedView;
@@ -107,6 +107,20 @@ struct Ranker<'a> {
 }
 
 impl Ranker<'_> {
+    /// Ranks the candidates that are related to the subject, and drops the others.
+    fn rank_best_first<'c>(
+        &self,
+        candidates: Vec<Candidate<'c>>,
+        compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
+    ) -> Vec<RankedCandidate<'c>> {
+        let mut ranked = Vec::new();
+        for candidate in candidates {
+            ranked.extend(self.rank_candidate(candidate, &compare));
+        }
+        ranked.sort_by(RankedCandidate::compare_best_first);
+        ranked
+    }
+
     /// Scores how closely a candidate is related to the subject, the object that the user is looking at. The score
     /// draws on the values (such as addresses) and topics (such as threat actors) that both have, and on the time
     /// between them. `compare` judges how well their names match. `None` if the two are not related.
@@ -198,11 +212,7 @@ impl Reader<'_> {
         compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
     ) -> Result<Correlation, StoreError> {
         // Choose the subject's values and names to look up. A muted subject is exempt from correlation.
-        let mut selection = FeatureSelection::default();
-        let schema = self.access.schema_of(subject.view());
-        let own = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
-            selection.add_if_eligible(key, feature, guard)
-        });
+        let (own, selection) = self.fingerprint_and_select_features(subject, guard);
         let names = if own.is_muted { Vec::new() } else { resolve(&own.names) };
 
         // Skip the lookups while their index is still being built: each would have to read every object.
@@ -217,11 +227,7 @@ impl Reader<'_> {
         // Rank each by what it shares with the subject, and drop those that share too little.
         let topics = list_subject_topics(&names, &selection);
         let ranker = Ranker { subject, fingerprint: &own, topics: &topics, guard };
-        let mut ranked = Vec::new();
-        for candidate in merge_candidates(values, &by_value, &by_name) {
-            ranked.extend(ranker.rank_candidate(candidate, &compare));
-        }
-        ranked.sort_by(RankedCandidate::compare_best_first);
+        let ranked = ranker.rank_best_first(merge_candidates(values, &by_value, &by_name), compare);
 
         // Return the best hits, with counts that tell the user how complete the search was.
         let total = ranked.len();
@@ -234,6 +240,20 @@ impl Reader<'_> {
             is_cut: selection.is_cut || by_name.is_cut,
             is_indexing,
         })
+    }
+
+    /// Hashes all features of the subject and, in the same pass, selects those to look up or compare.
+    fn fingerprint_and_select_features(
+        &self,
+        subject: &AuthorisedView,
+        guard: &Guard,
+    ) -> (FeatureFingerprint, FeatureSelection) {
+        let mut selection = FeatureSelection::default();
+        let schema = self.access.schema_of(subject.view());
+        let fingerprint = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
+            selection.add_if_eligible(key, feature, guard)
+        });
+        (fingerprint, selection)
     }
 }
 

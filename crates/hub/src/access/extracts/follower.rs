@@ -15,7 +15,7 @@ use cresset_tasks::block_in_place;
 use super::definition::Extractor;
 use super::rows::EncodedRows;
 use super::stored::{ExtractHeader, LoadedExtract, PATCHED_BYTES_MIN, ROW_BYTES_MAX, classes_digest};
-use crate::access::decision::ReadGrant;
+use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::service::AccessService;
 use crate::catalog::{CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, Follower};
@@ -44,6 +44,19 @@ struct ExtractWrites {
 struct PendingVersion {
     record: ObjectRecord,
     missing: Vec<(Extractor, ExtractId)>,
+}
+
+/// An opened version, with what all its extracts need.
+struct ExtractionInput {
+    handle: ObjectHandle,
+    /// Shows everything: rows are made from the whole object, and filtered by policy only when read.
+    grant: ReadGrant,
+    view: VerifiedView,
+    /// The digest of its marking classes.
+    classes: u64,
+    /// The marking class of each unit; `None` if all have the same.
+    by_unit: Option<Vec<usize>>,
+    other_versions: Vec<ObjectRecord>,
 }
 
 impl AccessService {
@@ -80,15 +93,21 @@ impl AccessService {
                 continue;
             }
 
-            // Give way to publishing and ingest: wait for a quiet period, but not for ever.
-            for _ in 0..BUSY_PERIODS_MAX {
-                let before = head()?;
-                tokio::time::sleep(QUIET_PERIOD).await;
-                if head()?.changes_since(before) <= QUIET_CHANGES_MAX {
-                    break;
-                }
+            self.wait_for_quiet_period().await?;
+        }
+    }
+
+    /// Gives way to publishing and ingest: waits until few changes arrive, but not for ever.
+    async fn wait_for_quiet_period(&self) -> Result<(), StoreError> {
+        let head = || block_in_place(|| self.catalog.feed_head());
+        for _ in 0..BUSY_PERIODS_MAX {
+            let before = head()?;
+            tokio::time::sleep(QUIET_PERIOD).await;
+            if head()?.changes_since(before) <= QUIET_CHANGES_MAX {
+                break;
             }
         }
+        Ok(())
     }
 
     /// A new extract or revision changes the name, and so starts from the first change.
@@ -249,49 +268,73 @@ impl AccessService {
         view: VerifiedView,
         writes: &mut ExtractWrites,
     ) -> Result<(), StoreError> {
-        let catalog = &self.log.store.catalog;
-        let object = version.record.object;
-        let handle = ObjectHandle::from(version.record.clone());
+        let Some(input) = self.prepare_extraction(&version.record, summary, view)? else { return Ok(()) };
+        for (extractor, id) in &version.missing {
+            self.add_extract_writes(&input, extractor, *id, writes)?;
+        }
+        Ok(())
+    }
+
+    /// Gathers what the extracts of a version need. `None` if its units do not match its summary.
+    fn prepare_extraction(
+        &self,
+        record: &ObjectRecord,
+        summary: CatalogSummary,
+        view: VerifiedView,
+    ) -> Result<Option<ExtractionInput>, StoreError> {
+        let handle = ObjectHandle::from(record.clone());
         let classes = classes_digest(&summary);
 
         // The decryption key of an attachment must not end up in an extract.
         let view = without_key(view);
 
-        // Rows are made from the whole object, and filtered by policy only when read. For that, `by_unit` says
-        // which set of handling rules covers each part. It is not needed if all parts share one set.
         let grant = ReadGrant::allow_all(self.new_profile(&handle, summary)?);
         let by_unit = if grant.verdict.len() == 1 {
             None
         } else {
-            let Some(by_unit) = grant.classes_by_unit(&view, self.schema_of(&view)) else { return Ok(()) };
+            let Some(by_unit) = grant.classes_by_unit(&view, self.schema_of(&view)) else { return Ok(None) };
             Some(by_unit)
         };
 
-        let mut other_versions = catalog.object_records(&object.uuid)?;
-        other_versions.retain(|other| other.object != object);
+        let mut other_versions = self.log.store.catalog.object_records(&record.object.uuid)?;
+        other_versions.retain(|other| other.object != record.object);
+        Ok(Some(ExtractionInput { handle, grant, view, classes, by_unit, other_versions }))
+    }
 
-        for (extractor, id) in &version.missing {
-            // Find what this extractor stored for the object's other versions.
-            let other_ids = Vec::from_iter(other_versions.iter().filter_map(|other| extractor.id(other)));
-            let mut earlier = catalog.existing_extracts(&other_ids)?;
+    /// Adds one new extract to `writes`, and marks those of other versions that it does not build on as obsolete.
+    fn add_extract_writes(
+        &self,
+        input: &ExtractionInput,
+        extractor: &Extractor,
+        id: ExtractId,
+        writes: &mut ExtractWrites,
+    ) -> Result<(), StoreError> {
+        let other_ids = Vec::from_iter(input.other_versions.iter().filter_map(|other| extractor.id(other)));
+        let mut obsolete = self.log.store.catalog.existing_extracts(&other_ids)?;
 
-            // Oversized rows are not stored; readers then open the object itself.
-            let rows = (extractor.run)(self.formats(), &view, by_unit.as_deref());
-            if rows.bytes.len() <= ROW_BYTES_MAX {
-                // A group lets scans share one policy decision among similar objects.
-                let is_grouped = extractor.is_scanned && other_versions.is_empty();
-                let group = if is_grouped { self.find_decision_group(&handle, &grant.profile)? } else { None };
-
-                let revision = extractor.revision;
-                let header = ExtractHeader { revision, uuid: object.uuid, version: object.version, classes, group };
-                writes.new.push((object, *id, self.encode_extract(&header, &rows, &mut earlier)?));
-            }
-
-            // The new extract may be stored as a difference from earlier ones, which encoding has then removed from
-            // `earlier`. The rest can be deleted.
-            writes.obsolete.append(&mut earlier);
+        // Oversized rows are not stored; readers then open the object itself.
+        let rows = (extractor.run)(self.formats(), &input.view, input.by_unit.as_deref());
+        if rows.bytes.len() <= ROW_BYTES_MAX {
+            let header = self.build_extract_header(input, extractor)?;
+            let encoded = self.encode_extract(&header, &rows, &mut obsolete)?;
+            writes.new.push((input.handle.object, id, encoded));
         }
+
+        writes.obsolete.append(&mut obsolete);
         Ok(())
+    }
+
+    /// Builds the header of an extract. Its group lets scans share one policy decision among similar objects.
+    fn build_extract_header(
+        &self,
+        input: &ExtractionInput,
+        extractor: &Extractor,
+    ) -> Result<ExtractHeader, StoreError> {
+        let is_grouped = extractor.is_scanned && input.other_versions.is_empty();
+        let group = if is_grouped { self.find_decision_group(&input.handle, &input.grant.profile)? } else { None };
+
+        let ObjectRef { uuid, version, .. } = input.handle.object;
+        Ok(ExtractHeader { revision: extractor.revision, uuid, version, classes: input.classes, group })
     }
 
     /// Encodes rows, if possible as a patch against the last of `earlier`. Removes from that list what the result needs.

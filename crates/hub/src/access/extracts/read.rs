@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::ExtractBytes;
+use cresset_provenance::catalog::{ExtractBytes, ExtractId};
+use cresset_provenance::objects::ObjectRecord;
 
 use super::definition::{Extract, Extractor, encode_rows};
 use super::rows::EncodedRows;
 use super::stored::{LoadedExtract, classes_digest};
 use crate::access::cache::{Memo, ObjectProfile};
-use crate::access::decision::ReadGrant;
+use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::reader::Reader;
 
@@ -44,6 +45,22 @@ struct ReadAhead {
     extract: Option<ExtractBytes>,
 }
 
+/// An object that is small enough to be read ahead, and the place for what is read.
+struct PrefetchTarget<'a> {
+    handle: &'a ObjectHandle,
+    record: &'a ObjectRecord,
+    id: ExtractId,
+    ahead: &'a mut ReadAhead,
+}
+
+impl<'a> PrefetchTarget<'a> {
+    /// `None` if the object is large, or cannot have a stored extract.
+    fn new(extractor: Extractor, handle: &'a ObjectHandle, ahead: &'a mut ReadAhead) -> Option<Self> {
+        let record = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)?;
+        Some(Self { handle, record, id: extractor.id(record)?, ahead })
+    }
+}
+
 impl<'a> Reader<'a> {
     /// The rows of the visible part of a version, current or not. `None` if it is hidden or unreadable. Logs the read of TLP:RED.
     pub fn read_extract<E: Extract>(&self, handle: &ObjectHandle) -> ExtractResult<E::Row> {
@@ -70,32 +87,30 @@ impl<'a> Reader<'a> {
         extractor: Extractor,
         entries: &mut [(&ObjectHandle, ReadAhead)],
     ) -> Result<(), StoreError> {
-        // Pick the small objects, so that the batch needs little memory. The three lists share one order.
-        let mut small = Vec::new();
-        let mut records = Vec::new();
-        let mut ids = Vec::new();
+        let mut targets = Vec::new();
         for (handle, ahead) in entries {
-            if let Some(record) = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)
-                && let Some(id) = extractor.id(record)
-            {
-                small.push((*handle, ahead));
-                records.push(record);
-                ids.push(id);
-            }
+            targets.extend(PrefetchTarget::new(extractor, handle, ahead));
         }
+        self.prefetch_profiles(&mut targets)?;
 
-        // Load their summaries in one read. Returning `None` leaves the objects themselves unopened.
+        let ids = Vec::from_iter(targets.iter().map(|target| target.id));
+        for (target, extract) in targets.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
+            target.ahead.extract = extract;
+        }
+        Ok(())
+    }
+
+    /// Fills in the profile of each target, from one read of their summaries.
+    fn prefetch_profiles(&self, targets: &mut [PrefetchTarget<'_>]) -> Result<(), StoreError> {
+        let records = Vec::from_iter(targets.iter().map(|target| target.record));
+
+        // Returning `None` leaves the objects themselves unopened.
         self.access.catalog.open_small_versions(&records, |number, summary, _| {
-            let (handle, ahead) = small.get_mut(number)?;
+            let target = targets.get_mut(number)?;
             // After an error the summary is read again, which reports it.
-            ahead.profile = self.access.new_profile(handle, summary).ok();
+            target.ahead.profile = self.access.new_profile(target.handle, summary).ok();
             None::<()>
         })?;
-
-        // Load their stored extracts in another.
-        for ((_, ahead), extract) in small.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
-            ahead.extract = extract;
-        }
         Ok(())
     }
 

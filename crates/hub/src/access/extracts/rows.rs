@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use cresset_protocol::codec;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
-use crate::access::decision::ReadGrant;
+use crate::access::grant::ReadGrant;
 
 /// The rows of one version.
 #[derive(Default)]

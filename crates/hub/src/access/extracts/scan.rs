@@ -16,7 +16,7 @@ use cresset_provenance::catalog::ExtractId;
 use super::definition::{Extract, Extractor};
 use super::stored::{DecisionGroup, ExtractHeader, ExtractLayer};
 use crate::access::cache::ObjectProfile;
-use crate::access::decision::ReadGrant;
+use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::reader::Reader;
 use crate::access::service::AccessService;
@@ -93,6 +93,12 @@ struct GroupDecisions {
 }
 
 impl GroupDecisions {
+    /// Starts without decisions. They need to know which logs are forked, that is, have two signed histories.
+    fn new(access: &AccessService) -> Result<Self, StoreError> {
+        let forked = BTreeSet::from_iter(access.log.store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
+        Ok(Self { forked, known: HashMap::new() })
+    }
+
     /// The decision for an extract's group. `None` if there is none yet, and this object cannot stand for the group.
     fn get_or_decide(
         &mut self,
@@ -189,21 +195,13 @@ impl Reader<'_> {
         mut visit: impl FnMut(&ScannedObject<'_>, Vec<E::Row>),
     ) -> Result<Vec<ObjectUuid>, StoreError> {
         let mut changed = ChangedObjects::load_since(self.access, since)?;
-        let engine = &self.decider.engine;
-
-        // A group cannot share a decision if the rows draw on all parts together, or if access depends on the
-        // reader's own networks or on other hubs' confirmations. Then leave every object to the caller.
-        if E::USES_ALL_UNITS || self.principal().assets.is_some() || engine.reads_anchoring() {
+        if E::USES_ALL_UNITS || self.needs_decision_per_object() {
             return Ok(changed.remaining_uuids());
         }
 
-        // Decisions need to know which logs are forked, that is, proven to have two signed histories.
-        let store = &self.access.log.store;
-        let forked = BTreeSet::from_iter(store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
+        let mut decisions = GroupDecisions::new(self.access)?;
         let revision = Extractor::new::<E>().revision;
-        let mut decisions = GroupDecisions { forked, known: HashMap::new() };
-
-        store.catalog.scan_extracts(E::KIND as u8, since, |id, bytes| {
+        self.access.log.store.catalog.scan_extracts(E::KIND as u8, since, |id, bytes| {
             // Handle an object here if its extract decodes, it has a group, it is unchanged since it was stored,
             // and the group can be decided. Any other is not marked as done, and so is left to the caller.
             if let Some(layer) = ExtractLayer::decode(bytes, revision)
@@ -218,6 +216,11 @@ impl Reader<'_> {
             Ok(!self.is_cancelled())
         })?;
         Ok(changed.remaining_uuids())
+    }
+
+    /// Whether access depends on the reader's own networks or on other hubs' confirmations, which a group ignores.
+    fn needs_decision_per_object(&self) -> bool {
+        self.principal().assets.is_some() || self.decider.engine.reads_anchoring()
     }
 
     /// Decides for one object. `None` if the result may not hold for its group.

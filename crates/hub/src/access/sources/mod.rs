@@ -16,7 +16,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 pub use self::grouper::{Reporter, SourceGrouper, SourceGroups};
 pub use self::object::ObjectSource;
-use super::decision::ReadGrant;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
 use super::reader::Reader;

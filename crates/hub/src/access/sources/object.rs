@@ -9,7 +9,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::objects::ObjectRef;
 
 use crate::access::cache::Memo;
-use crate::access::decision::ReadGrant;
+use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::times::ObjectTimes;
 

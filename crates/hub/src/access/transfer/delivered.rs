@@ -5,7 +5,7 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectVersion;
 use minicbor::{Decode, Encode};
 
-use crate::access::decision::ReadGrant;
+use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 
 const VERSIONS_MAX: usize = 32;

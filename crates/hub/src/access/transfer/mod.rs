@@ -10,7 +10,7 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 
 use super::boundary::TransferBoundary;
-use super::decision::{ReadGrant, Visibility};
+use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use crate::withdrawal::Class;

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
-use crate::access::decision::{ReadGrant, Visibility};
+use crate::access::grant::{ReadGrant, Visibility};
 use crate::access::handle::ObjectHandle;
 use crate::catalog::superseded;
 use crate::withdrawal::{Class, WithdrawalCase};
@@ -36,18 +36,14 @@ impl TransferReader<'_> {
 
         let records = self.reader.access.log.store.catalog.object_records(uuid)?;
 
-        // Only the highest version of each class is reported.
-        let mut newest = BTreeMap::<Class, ObjectVersion>::new();
-        let mut retract = |version: ObjectVersion, class: Class| {
-            newest.entry(class).and_modify(|known| *known = version.max(*known)).or_insert(version);
-        };
+        let mut retractions = Vec::new();
 
         // First, the delivered versions that were withdrawn here. Old editions of a feed that were merely cleaned
         // up (pruned) are judged differently.
         let last_pruned = self.reader.last_pruned_version(uuid)?;
         for record in &records {
             if let Some(class) = self.classify_withdrawn(record, delivered, offer, is_hidden, last_pruned)? {
-                retract(record.object.version, class);
+                retractions.push((record.object.version, class));
             }
         }
 
@@ -55,10 +51,10 @@ impl TransferReader<'_> {
         if let Some(sent) = &delivered.live
             && let Some(class) = self.decide_retraction_class(sent, &records, offer, is_hidden)?
         {
-            retract(sent.version, class);
+            retractions.push((sent.version, class));
         }
 
-        Ok(newest.into_iter().map(|(class, version)| (version, class)).collect())
+        Ok(keep_newest_per_class(retractions))
     }
 
     /// Decides whether a partner must take back a version that it got from us and that has since been withdrawn
@@ -78,12 +74,8 @@ impl TransferReader<'_> {
             return Ok(None);
         }
 
-        // An old edition of a feed that was merely cleaned up here is taken back only if the partner still serves
-        // it and gets no replacement.
         if self.is_only_pruned(record, last_pruned)? {
-            let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
-            let class = if is_hidden { STRICTER } else { HIDDEN };
-            return Ok((offer.is_none() && is_live_at_receiver).then_some(class));
+            return Ok(classify_pruned_version(version, delivered, offer, is_hidden));
         }
 
         // The partner's latest copy was replaced by a version that it may not have in full, which counts as
@@ -228,9 +220,7 @@ impl TransferReader<'_> {
         let Some(whole) = self.reader.access.open_unredacted(handle)? else { return Ok(()) };
         grant.with_filter(&whole, self.reader.access.schema_of(&whole), |is_field_visible| {
             for (number, unit) in whole.units().iter().enumerate() {
-                let is_named = unit.uuid.is_some() || unit.kind == UnitKind::Container;
-                let values = (!is_named).then(|| Vec::from_iter(unit.attributes.iter().map(|field| &field.value)));
-                let identity = hasher.hash_one((unit.uuid, values));
+                let identity = hash_unit_identity(hasher, &unit);
                 for field in &unit.attributes {
                     visit(hasher.hash_one((identity, &field.value)), is_field_visible(number, &unit, field));
                 }
@@ -238,6 +228,38 @@ impl TransferReader<'_> {
         });
         Ok(())
     }
+}
+
+/// Reduces retractions to the highest version of each class, in the order of the classes.
+fn keep_newest_per_class(retractions: Vec<(ObjectVersion, Class)>) -> Vec<(ObjectVersion, Class)> {
+    let mut newest = BTreeMap::<Class, ObjectVersion>::new();
+    for (version, class) in retractions {
+        let known = newest.entry(class).or_insert(version);
+        *known = version.max(*known);
+    }
+    newest.into_iter().map(|(class, version)| (version, class)).collect()
+}
+
+/// An old edition of a feed that was merely cleaned up here is taken back only if the partner still serves it and
+/// gets no replacement.
+fn classify_pruned_version(
+    version: ObjectVersion,
+    delivered: &DeliveredVersions,
+    offer: Option<&TransferOffer>,
+    is_hidden: bool,
+) -> Option<Class> {
+    let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
+    if offer.is_some() || !is_live_at_receiver {
+        return None;
+    }
+    Some(if is_hidden { STRICTER } else { HIDDEN })
+}
+
+/// Hashes what identifies a unit across versions: its UUID or, if it has none and is not the container, its values.
+fn hash_unit_identity(hasher: &RandomState, unit: &Unit) -> u64 {
+    let is_named = unit.uuid.is_some() || unit.kind == UnitKind::Container;
+    let values = (!is_named).then(|| Vec::from_iter(unit.attributes.iter().map(|field| &field.value)));
+    hasher.hash_one((unit.uuid, values))
 }
 
 /// What this hub still has of a version that it has sent.

@@ -12,10 +12,10 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
-use crate::access::decision::{FieldVisibilityFilter, ReadGrant};
+use crate::access::grant::{FieldVisibilityFilter, ReadGrant};
 use crate::access::handle::ObjectHandle;
 use crate::catalog::ownership::{accepted_versions, load_release_table};
 use crate::catalog::stored_view::{self, StoredViewError};
@@ -186,24 +186,34 @@ impl TransferReader<'_> {
         // A version can be logged several times, with a different view and marking for each audience.
         let mut candidates = Vec::new();
         for record in store.catalog.object_records(&stored.uuid)? {
-            let log = record.object.log;
-            let index = record.object.index;
-
-            // It must be an accepted copy of the same content, and we must have its opening: the data that reveals
-            // what the log entry records.
-            if (record.object.version, record.object_root) == (stored.version, stored.object_root)
-                && record.standing == ObjectStatus::Admitted
-                && let Some(opening) = store.logs.opening(&log, index)?
-                && let Ok(share) = PublishShare::from_bytes(&opening.share)
-                && share.marking.at_least_as_strict_as(marking)
+            let is_same_content = (record.object.version, record.object_root) == (stored.version, stored.object_root);
+            if is_same_content
+                && let Some((logged_marking, publication)) = self.load_admitted_publication(&record)?
+                && logged_marking.at_least_as_strict_as(marking)
             {
-                candidates.push((share.marking.tlp, record.units, OriginPublication { log, index, opening }));
+                candidates.push((logged_marking.tlp, record.units, publication));
             }
         }
 
         // The proof discloses its marking, so prefer the one that says least about withheld parts.
         let least_revealing = candidates.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
         Ok(least_revealing.map(|(tlp, _, publication)| (tlp, publication)))
+    }
+
+    /// The marking and log record with which a copy was published. `None` unless the copy is admitted and we have
+    /// its opening: the data that reveals what the log entry records.
+    fn load_admitted_publication(
+        &self,
+        record: &ObjectRecord,
+    ) -> Result<Option<(Marking, OriginPublication)>, StoreError> {
+        if record.standing != ObjectStatus::Admitted {
+            return Ok(None);
+        }
+
+        let ObjectRef { log, index, .. } = record.object;
+        let Some(opening) = self.reader.access.log.store.logs.opening(&log, index)? else { return Ok(None) };
+        let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
+        Ok(Some((share.marking, OriginPublication { log, index, opening })))
     }
 
     /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
