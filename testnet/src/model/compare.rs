@@ -87,9 +87,8 @@ pub(super) fn check_receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u3
         let withdrawal = array_items(&register["own"]).find(|withdrawal| withdrawal["object"].as_str() == uuid);
 
         for member in [Member::Lu, Member::Ee].iter().filter(|member| state.holders.contains(member)) {
-            let mut receipts = withdrawal.into_iter().flat_map(|withdrawal| array_items(&withdrawal["hubs"]));
-            let receipt = receipts.find(|receipt| receipt["country"] == to_word(member));
-            let receipt_state = receipt.and_then(|receipt| receipt["state"].as_str()).unwrap_or("missing");
+            let receipt_state =
+                withdrawal.and_then(|withdrawal| find_receipt_state(withdrawal, *member)).unwrap_or("missing");
             if !COMPLIANT.contains(&receipt_state) {
                 let detail = format!("the receipt of {} is {receipt_state}", to_word(member));
                 faults.push(Fault { object, kind: FaultKind::Receipt, detail });
@@ -97,6 +96,12 @@ pub(super) fn check_receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u3
         }
     }
     Ok(faults)
+}
+
+/// The state of the receipt that `member` gave for a withdrawal.
+fn find_receipt_state(withdrawal: &serde_json::Value, member: Member) -> Option<&str> {
+    let receipt = array_items(&withdrawal["hubs"]).find(|receipt| receipt["country"] == to_word(&member))?;
+    receipt["state"].as_str()
 }
 
 /// Replays the bundles of all hubs. `worst` is the highest acceptable exit code of the auditor's program.

@@ -31,11 +31,11 @@ fn render_list(object: Object, version: &Version) -> String {
     table
 }
 
-pub(super) fn title(object: Object) -> String {
+pub(super) fn format_title(object: Object) -> String {
     format!("Campaign {}", object.number)
 }
 
-pub(super) fn attribute_uuid(marker: Marker) -> String {
+pub(super) fn derive_attribute_uuid(marker: Marker) -> String {
     uuid_of(&marker.to_domain())
 }
 
@@ -79,7 +79,7 @@ fn build_misp_event(object: Object, version: &Version) -> Result<Value> {
     let mut tags = vec![build_tlp_tag(version.label)];
     tags.extend(handling_tags(version)?.iter().map(|name| json!({ "name": name })));
     Ok(json!({ "Event": {
-        "uuid": uuid_of(&title(object)), "info": title(object), "timestamp": version.time.to_string(),
+        "uuid": uuid_of(&format_title(object)), "info": format_title(object), "timestamp": version.time.to_string(),
         "distribution": "3", "published": true, "Tag": tags, "Attribute": attributes, "Object": objects,
     }}))
 }
@@ -141,7 +141,7 @@ fn build_stix_bundle(object: Object, version: &Version) -> Result<Value> {
         indicator["description"] = json!(comment);
         objects.push(indicator);
     }
-    Ok(json!({ "type": "bundle", "id": format!("bundle--{}", uuid_of(&title(object))), "objects": objects }))
+    Ok(json!({ "type": "bundle", "id": format!("bundle--{}", uuid_of(&format_title(object))), "objects": objects }))
 }
 
 fn build_stix_indicator(value: &str, Indicator { label, modified }: Indicator) -> Result<Value> {

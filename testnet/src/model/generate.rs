@@ -161,15 +161,27 @@ impl Generator {
             }
 
             model.advance_to(0);
-            for _ in 0..DRAWS_MAX {
-                let action = self.draw(&any_action)?;
-                if model.apply(object, action).is_some() {
-                    steps.push(Step::Act(object, action));
-                    break;
-                }
+            if let Some(action) = self.apply_random_action(&any_action, object, model)? {
+                steps.push(Step::Act(object, action));
             }
         }
         Ok(steps)
+    }
+
+    /// Draws from `actions` until the model can apply one to `object`. `None` after too many draws.
+    fn apply_random_action(
+        &mut self,
+        actions: &Union<Just<Action>>,
+        object: Object,
+        model: &mut Model,
+    ) -> Result<Option<Action>> {
+        for _ in 0..DRAWS_MAX {
+            let action = self.draw(actions)?;
+            if model.apply(object, action).is_some() {
+                return Ok(Some(action));
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -111,10 +111,10 @@ impl<'a> Hubs<'a> {
         self.runtime.block_on(connection.post(target, body.to_string().into_bytes()))
     }
 
-    /// Requests the situation report. Like `cresset report`, it waits while the hub is still counting.
-    pub(super) fn read_report(&self, member: Member, request: &Value) -> Result<Value> {
+    /// Sends a request about the situation report. Like `cresset report`, it waits while the hub is still counting.
+    pub(super) fn post_once_counted(&self, member: Member, target: &str, request: &Value) -> Result<Value> {
         poll_until_some("the report's count", COUNT_DEADLINE, || {
-            match self.control_post(member, "/v1/report", request) {
+            match self.control_post(member, target, request) {
                 Err(error) if error.to_string().starts_with("busy:") => Err(error),
                 response => Ok(Some(response)),
             }

@@ -32,17 +32,22 @@ impl Marker {
                 continue;
             };
 
-            output = rest;
-            if let Some(quote) = rest.strip_prefix(QUOTES) {
-                match Self::parse(quote) {
-                    Some((_, after_quote)) => output = after_quote,
-                    None if quote.starts_with(NO_QUOTE) => {}
-                    None => continue,
-                }
+            let after_quote = Self::skip_intact_quote(rest);
+            if after_quote.is_some() {
+                found.insert(marker);
             }
-            found.insert(marker);
+            output = after_quote.unwrap_or(rest);
         }
         found
+    }
+
+    /// Skips the quoted value, if any, in the `text` that follows a marker. `None` if the quote was erased.
+    fn skip_intact_quote(text: &str) -> Option<&str> {
+        let Some(quote) = text.strip_prefix(QUOTES) else { return Some(text) };
+        match Self::parse(quote) {
+            Some((_, after_quote)) => Some(after_quote),
+            None => quote.starts_with(NO_QUOTE).then_some(text),
+        }
     }
 
     fn parse(text: &str) -> Option<(Self, &str)> {

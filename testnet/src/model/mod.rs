@@ -175,7 +175,7 @@ fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, op
             "  {:?}: {}\n    {}",
             finding.0.kind,
             finding.0.detail,
-            format_summary(&steps_leading_to(finding, steps))
+            format_summary(&list_steps_leading_to_fault(finding, steps))
         );
     }
     if let Some(first) = findings.first()
@@ -187,7 +187,7 @@ fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, op
     Ok(std::fs::remove_dir_all(directory.join(name))?)
 }
 
-fn steps_leading_to((fault, begun): &Finding, steps: &[Step]) -> Vec<Step> {
+fn list_steps_leading_to_fault((fault, begun): &Finding, steps: &[Step]) -> Vec<Step> {
     shrink::filter_steps_for_object(fault.object, &steps[..steps.len().min(*begun)])
 }
 
@@ -214,7 +214,7 @@ fn print_shortest(directory: &Path, platform: &Platform, finding: &Finding, step
         Ok(findings.iter().any(|(fault, _)| fault.kind == finding.0.kind))
     };
 
-    let alone = filter_possible_steps(&steps_leading_to(finding, steps));
+    let alone = filter_possible_steps(&list_steps_leading_to_fault(finding, steps));
     if !fails(&alone)? {
         println!("The first fault depends on timing or on other objects. Replay the file `steps` of the sequence.");
         return Ok(());

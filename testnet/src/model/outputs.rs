@@ -141,7 +141,7 @@ impl View {
     fn read_report_draft(self, hubs: &Hubs<'_>) -> Result<String> {
         let account = if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(&self.account) };
         let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
-        Ok(hubs.read_report(self.member, &request)?.to_string())
+        Ok(hubs.post_once_counted(self.member, "/v1/report", &request)?.to_string())
     }
 
     fn read_notes(

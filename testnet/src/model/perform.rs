@@ -64,7 +64,7 @@ impl Performer<'_> {
     fn add_report_comment(&self, text: &str) -> Result<()> {
         let entry = json!({ "id": self.uuid()?, "state": "pinned", "comment": text });
         let change = json!({ "change": { "report": { "days": REPORT_DAYS }, "entry": entry } });
-        self.hubs.control_post(self.object.partner, "/v1/report/draft", change).map(drop)
+        self.hubs.post_once_counted(self.object.partner, "/v1/report/draft", &change).map(drop)
     }
 
     /// Adds the object to the partner's case, which is opened first if `new_case` gives its name and first entry.
@@ -138,10 +138,10 @@ impl Performer<'_> {
         let uuid = self.uuid()?;
         let (_, editor) = self.submit_form("/write", &[("correct", &uuid)])?;
 
-        let title = documents::title(self.object);
+        let title = documents::format_title(self.object);
         let label = to_word(&version.label);
         let tags = documents::handling_tags(version)?.join("\n");
-        let removed = Vec::from_iter(version.dropped.keys().copied().map(documents::attribute_uuid));
+        let removed = Vec::from_iter(version.dropped.keys().copied().map(documents::derive_attribute_uuid));
         let mut fields = vec![
             ("action", "plan"),
             ("correct", uuid.as_str()),
@@ -184,7 +184,9 @@ impl Performer<'_> {
     /// Reports the origin's attribute where its UUID is known, and else the value.
     fn report_false_positive(&self, marker: Marker) -> Result<()> {
         let sighting = match self.object.format {
-            Format::Misp | Format::MispObjects => json!({ "uuid": documents::attribute_uuid(marker), "type": "1" }),
+            Format::Misp | Format::MispObjects => {
+                json!({ "uuid": documents::derive_attribute_uuid(marker), "type": "1" })
+            }
             Format::Stix | Format::List => json!({ "value": marker.to_domain(), "type": "1" }),
         };
         self.api_post(self.object.partner, "sightings/add", sighting).map(drop)

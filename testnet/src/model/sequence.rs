@@ -45,6 +45,7 @@ pub(super) struct Platform {
 /// The first fault of an object, and the number of steps that had begun by then.
 pub(super) type Finding = (Fault, usize);
 
+/// Runs possible steps in a new directory. An error is a fault that does not belong to a single object.
 /// Runs possible steps in a new directory. An error is a fault of no single object.
 pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Result<Vec<Finding>> {
     let topology = create_topology(directory, platform)?;
@@ -54,7 +55,7 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
     let programs = programs_with_clock(&platform.programs, &clock);
     let recipient = programs_with_clock(&platform.recipient, &clock);
 
-    // Portugal is no founder: a step may admit it later.
+    // Portugal is not a founder: a step may admit it later.
     let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
     let consortium = founding::found_consortium(&StepReporter::silent(), &programs, &founders, None)?.consortium;
 

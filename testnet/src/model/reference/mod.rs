@@ -68,24 +68,26 @@ impl Model {
     pub(super) fn end_disturbance(&mut self) -> Option<Disturbance> {
         let disturbance = self.situation.disturbance.take()?;
         for state in self.objects.values_mut() {
-            if disturbance.is_restore() {
-                relax_expectations_after_restore(state, disturbance.affected_member(), self.situation.since);
-            }
-            state.is_record_lost |=
-                disturbance == Disturbance::RestoreOriginEarly && state.sent_at > self.situation.since;
-
-            // What went only to named hubs is no history (`docs/guides/history.md`).
-            if disturbance == Disturbance::LateMember
-                && (state.current.to.contains(&Member::Ee) || state.is_record_lost)
-            {
-                state.holders.remove(&Member::Pt);
-            }
-            if state.admission == Admission::Held {
-                state.admission = Admission::Admitted;
-                state.holders.insert(Member::Lu);
-            }
+            update_expectations_after_disturbance(state, disturbance, self.situation.since);
         }
         Some(disturbance)
+    }
+}
+
+/// Updates which hubs must hold an object, at the end of a disturbance that began at `since`.
+fn update_expectations_after_disturbance(state: &mut ObjectState, disturbance: Disturbance, since: i64) {
+    if disturbance.is_restore() {
+        relax_expectations_after_restore(state, disturbance.affected_member(), since);
+    }
+    state.is_record_lost |= disturbance == Disturbance::RestoreOriginEarly && state.sent_at > since;
+
+    // What went only to named hubs is not history (`docs/guides/history.md`).
+    if disturbance == Disturbance::LateMember && (state.current.to.contains(&Member::Ee) || state.is_record_lost) {
+        state.holders.remove(&Member::Pt);
+    }
+    if state.admission == Admission::Held {
+        state.admission = Admission::Admitted;
+        state.holders.insert(Member::Lu);
     }
 }
 

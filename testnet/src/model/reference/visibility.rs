@@ -63,16 +63,22 @@ impl ObjectState {
             visibility = visibility.max(Visibility::May);
         }
 
+        visibility.min(self.find_false_positive_ceiling(marker, reader, situation))
+    }
+
+    /// The highest visibility that a false-positive report leaves a value. It affects only the partner's detection.
+    fn find_false_positive_ceiling(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         if !reader.is_for_detection || reader.member != self.object.partner {
-            return visibility;
+            return Visibility::Must;
         }
+
         let has_expired = self.current.has_expired(situation.now);
         match self.false_positives.get(&marker) {
             Some(FalsePositive::Reported { label, .. }) if *label <= reader.ceiling && !has_expired => {
                 Visibility::MustNot
             }
-            Some(_) => visibility.min(Visibility::May),
-            None => visibility,
+            Some(_) => Visibility::May,
+            None => Visibility::Must,
         }
     }
 
