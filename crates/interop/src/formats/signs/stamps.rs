@@ -45,7 +45,13 @@ pub(super) fn read_request_or_stamp(
 
 /// "Do not share publicly" still allows sharing within the community, and so means TLP:GREEN.
 fn adjust_level_to_audience(tlp: Tlp, context: TermContext<'_>, is_mid_sentence: bool) -> Tlp {
-    let takes_audience = has_continuation(context) || (is_mid_sentence && !context.ends_clause() && tlp < Tlp::Red);
+    // In "confidential and not public", the second part adds to the first. A classification has no audience at all.
+    let is_addition = context.next_word().is_some_and(|word| word.eq_ignore_ascii_case("and"));
+    if is_addition || tlp == Tlp::Red {
+        return tlp;
+    }
+
+    let takes_audience = has_continuation(context) || (is_mid_sentence && !context.ends_clause());
     if takes_audience && names_public_audience(context) { Tlp::Green } else { tlp }
 }
 

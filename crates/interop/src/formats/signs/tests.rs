@@ -83,6 +83,8 @@ fn unclear_signs_ask_a_person() {
         "strictly confidential",
         "CONFIDENTIAL REPORT",
         "Please treat as confidential.",
+        "This report is confidential and not public.",
+        "TOP SECRET and not public",
         "[INTERNAL] Wave",
         "Classification: Internal",
         "Bitte nicht weitergeben!",
