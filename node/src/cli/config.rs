@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Subcommand;
 use cresset_api::output::format_byte_size;
 use cresset_api::{ExitCode, Output, Table};
-use cresset_gateway::outbound::{EgressSettings, OutboundClient, read_secret};
+use cresset_gateway::outbound::{EgressSettings, OutboundClient, read_secret, redact_url};
 use cresset_hub::config::BackendKind;
 use cresset_network::Routing;
 use cresset_policy::detectors::Detectors;
@@ -88,7 +88,7 @@ fn list_optional_services(config: &Config) -> Vec<(&'static str, String)> {
     if let Some(matching) = &config.matching {
         settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
     }
-    settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
+    settings.extend(config.timestamps.iter().map(|authority| ("timestamps", redact_url(&authority.url))));
     settings
 }
 
@@ -233,12 +233,11 @@ impl SourceReport<'_> {
         egress: EgressSettings,
         key_file: Option<&Path>,
     ) {
-        // A password that was wrongly written into the URL is not shown.
-        let safe_url = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
+        let safe_url = redact_url(url);
         self.settings.push((kind, format!("{name}: {safe_url}")));
 
         if let Err(error) = OutboundClient::new(url, &egress) {
-            let problem = error.problem().one_line().replace(url, safe_url);
+            let problem = error.problem().one_line().replace(url, &safe_url);
             self.warnings.push(format!("[[{kind}]] `{name}` cannot be used: {problem}"));
         }
         if let Some(file) = key_file
@@ -320,6 +319,16 @@ fn join_or_none<'a>(list: impl IntoIterator<Item = &'a String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_is_shown_without_password_and_query() {
+        let mut settings = Vec::new();
+        let mut report = SourceReport { settings: &mut settings, warnings: Vec::new() };
+        report.add_server("feed", "a", "https://user:s3cr3t@feed.example/a?key=s3cr3t", EgressSettings::default(), None);
+
+        assert!(!report.warnings.concat().contains("s3cr3t"));
+        assert_eq!(settings, [("feed", "a: https://...@feed.example/a?...".to_owned())]);
+    }
 
     #[test]
     fn a_hub_on_postgresql_is_told_to_share_its_attachments() {

@@ -276,7 +276,7 @@ fn parse_proxy_url(address: &str) -> Result<Url, OutboundError> {
 }
 
 /// Removes the userinfo and query from a possibly invalid URL. They may contain secrets, and errors appear in logs and status.
-fn redact_url(url: &str) -> String {
+pub fn redact_url(url: &str) -> String {
     let scheme = url.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()));
     let (scheme, rest) = url.split_at(scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len()));
     let login = rest.rfind('@');
