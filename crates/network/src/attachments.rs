@@ -182,24 +182,33 @@ async fn read_next_request(
         Err(error) => return build_final_response(Err(error)),
     };
 
-    // Refuse a request that is malformed, asks for no chunks or too many, or exceeds the hub's rate limit.
-    let Ok(request) = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX) else {
-        return build_final_response(Ok(Frame::Refused(RequestRejection::Invalid)));
+    let (object, requested_pieces) = match decode_and_admit_request(&payload, limits, hub) {
+        Ok(admitted) => admitted,
+        Err(rejection) => return build_final_response(Ok(Frame::Refused(rejection))),
     };
-    let Some(requested_pieces) = list_requested_pieces(&request) else {
-        return build_final_response(Ok(Frame::Refused(RequestRejection::Invalid)));
-    };
-    if !limits.try_consume(hub, RateLimitedResource::AttachmentRequests, 1) {
-        return build_final_response(Ok(Frame::Refused(RequestRejection::Busy)));
-    }
 
     // The caller polls only a few of these at once, which bounds the pieces in memory.
     let mut responses = Vec::new();
     for piece in requested_pieces {
-        let reading = source.clone().piece(hub, request.object, piece);
+        let reading = source.clone().piece(hub, object, piece);
         responses.push(reading.map(to_response).boxed());
     }
     responses
+}
+
+/// Returns the attachment and the pieces that `payload` requests. Refuses a request that is malformed, asks for no
+/// chunks or too many, or exceeds the hub's rate limit.
+fn decode_and_admit_request(
+    payload: &[u8],
+    limits: &RateLimits,
+    hub: HubId,
+) -> Result<(ObjectUuid, Vec<AttachmentPiece>), RequestRejection> {
+    let request: AttachmentRequest = codec::decode(payload, FRAME_BYTES_MAX).map_err(|_| RequestRejection::Invalid)?;
+    let pieces = list_requested_pieces(&request).ok_or(RequestRejection::Invalid)?;
+    if !limits.try_consume(hub, RateLimitedResource::AttachmentRequests, 1) {
+        return Err(RequestRejection::Busy);
+    }
+    Ok((request.object, pieces))
 }
 
 /// A single response that ends the stream with this frame or error.

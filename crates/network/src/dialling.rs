@@ -64,15 +64,7 @@ impl Dialling {
     /// Begins the attempts that are due. A hub with only a carried session is still dialled, because a direct path is better.
     pub(crate) fn start_due_dials(&mut self, now: Instant, direct: &BTreeSet<HubId>) {
         let membership = self.membership.borrow().clone();
-
-        // A new carrier is a new path, so the hubs that were unreachable are worth another try.
-        let is_usable =
-            |hub: &HubId| self.routing.use_carriers && membership.may_carry(hub) && self.peers.is_full_and_direct(hub);
-        let carriers: BTreeSet<HubId> = direct.iter().copied().filter(is_usable).collect();
-        if !carriers.is_subset(&self.carriers) {
-            self.schedule.reset_backoff(now);
-        }
-        self.carriers = carriers;
+        self.refresh_carriers(&membership, direct, now);
 
         for (hub, failures) in self.schedule.take_due_hubs(now, |hub| direct.contains(hub)) {
             let Some(dial) = self.choose_key_and_endpoints(&membership, hub, failures) else {
@@ -81,6 +73,18 @@ impl Dialling {
             };
             self.resolving.spawn(resolve_addresses(dial, self.routing.proxy.is_some()));
         }
+    }
+
+    /// Notes which of the directly connected hubs can serve as carriers. A new carrier is a new path, so the hubs
+    /// that were unreachable are dialled again soon.
+    fn refresh_carriers(&mut self, membership: &Membership, direct: &BTreeSet<HubId>, now: Instant) {
+        let is_usable =
+            |hub: &HubId| self.routing.use_carriers && membership.may_carry(hub) && self.peers.is_full_and_direct(hub);
+        let carriers: BTreeSet<HubId> = direct.iter().copied().filter(is_usable).collect();
+        if !carriers.is_subset(&self.carriers) {
+            self.schedule.reset_backoff(now);
+        }
+        self.carriers = carriers;
     }
 
     /// Picks the key and the endpoints for an attempt. `None` if the roster has no key for `hub`.
@@ -132,20 +136,14 @@ impl Dialling {
         let is_connected = self.peers.get(&hub).is_some();
         let circuits = self.list_circuits_to(hub);
 
-        let cause = match &dial.direct_failure {
-            // This was already the retry through carriers, so report both causes.
-            Some(direct) => format!("{direct}; {cause}"),
-
-            // A retry is needless, or there is no carrier to try.
-            None if is_connected || circuits.is_empty() => cause,
-            None => {
-                // Retry. If that fails too, we come back here and take the first arm.
-                dial.direct_failure = Some(cause);
-                return self.dial(swarm, dial, circuits);
-            }
-        };
+        // Retry through the carriers once. If that fails too, this function is called again.
+        if dial.direct_failure.is_none() && !is_connected && !circuits.is_empty() {
+            dial.direct_failure = Some(cause);
+            return self.dial(swarm, dial, circuits);
+        }
 
         // No path is left. The failure is worth logging only if the hub has not connected in another way.
+        let cause = dial.prepend_direct_failure(cause);
         self.schedule.record_failure(&hub, Instant::now());
         if !is_connected {
             self.log_dial_failure_once(&dial, &cause);
@@ -224,6 +222,14 @@ impl Dialling {
 }
 
 impl PendingDial {
+    /// Puts the cause of the failed direct attempt, if there was one before, in front of `cause`.
+    fn prepend_direct_failure(&self, cause: String) -> String {
+        match &self.direct_failure {
+            Some(direct) => format!("{direct}; {cause}"),
+            None => cause,
+        }
+    }
+
     fn format_endpoints(&self) -> String {
         let all: Vec<String> =
             self.endpoints.iter().map(|endpoint| format_host_and_port(&endpoint.host, endpoint.port)).collect();

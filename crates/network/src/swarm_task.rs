@@ -1,46 +1,41 @@
 //! The task that owns the swarm: drives connections, passes requests and events on, and follows the roster.
 
+mod requests;
+mod start;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::HubId;
-use cresset_protocol::limits::{
-    CONNECTION_AGE_HOURS_MAX, HANDSHAKES_CONCURRENT_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSIONS_PER_MESSAGE_MAX,
-};
+use cresset_protocol::limits::CONNECTION_AGE_HOURS_MAX;
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
-use cresset_tasks::JoinSetExt;
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError};
-use libp2p::request_response::{Event, Message, OutboundFailure, OutboundRequestId, ResponseChannel};
+use libp2p::request_response::{OutboundRequestId, ResponseChannel};
 use libp2p::swarm::{self, ConnectionId, DialError, Swarm, SwarmEvent};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use super::NetworkEvent;
 use super::behaviour::{Behaviour, BehaviourEvent, FullEvent};
 use super::dialling::Dialling;
-use super::handle::{Command, NetworkHandle, RequestError};
-use super::messages::{LogRequest, LogResponse, RequestRejection, RosterRequest, RosterResponse};
+use super::handle::{Command, RequestError};
+use super::messages::{LogResponse, RosterResponse};
 use super::peers::{Peer, Peers};
-use super::routing::{Routing, open_tunnel};
 use super::serve::RequestServer;
-use super::services::start_services;
-use super::{Network, NetworkError, NetworkEvent, NetworkParts, gossip, to_multiaddr};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::transport::{self, AuthenticatedPeer, CompletedHellos, MembershipReader, Tunnel, TunnelTransport, peer_id};
+use crate::transport::{AuthenticatedPeer, MembershipReader, Tunnel, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);
-/// Longer than the maximum connection age, which `on_tick` enforces.
-const IDLE_TIMEOUT: Duration = Duration::from_secs((CONNECTION_AGE_HOURS_MAX + 1) * 3_600);
 /// Redial if the peer has not subscribed to gossip within this time; its previous session with us may have died since.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// A carried connection outlives its replacement's start by this long, so that neither end sees the session end in between.
 const HANDOVER: Duration = Duration::from_secs(5);
-/// Responses being computed at once; further requests are refused as busy.
-const ANSWERS_PENDING_MAX: usize = 256;
+/// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
+const EVENTS_WAITING_MAX: usize = 1_024;
 
 pub(crate) struct SwarmTask {
     swarm: Swarm<Behaviour>,
@@ -72,10 +67,32 @@ struct EstablishedConnection {
     dialled_by_smaller_id: bool,
 }
 
+/// What makes one connection better than another, from the most to the least important.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ConnectionRank {
+    is_full: bool,
+    is_direct: bool,
+    dialled_by_smaller_id: bool,
+}
+
 impl EstablishedConnection {
     /// Higher is better. Both ends rank alike, so they never close each other's choice.
-    fn rank(&self) -> (bool, bool, bool) {
-        (!self.session.limited, self.carrier.is_none(), self.dialled_by_smaller_id)
+    fn rank(&self) -> ConnectionRank {
+        ConnectionRank {
+            is_full: !self.session.limited,
+            is_direct: self.carrier.is_none(),
+            dialled_by_smaller_id: self.dialled_by_smaller_id,
+        }
+    }
+
+    /// Whether the connection is too old, has a peer that never subscribed to gossip, or is carried although the hub
+    /// has a better one, of `best_rank`.
+    fn is_stale(&self, now: Instant, peers: &Peers, best_rank: Option<&ConnectionRank>) -> bool {
+        let age = now.saturating_duration_since(self.since);
+        let is_too_old = age > Duration::from_secs(CONNECTION_AGE_HOURS_MAX * 3_600);
+        let is_silent = !self.session.limited && !peers.is_subscribed(&self.peer) && age > SILENCE_MAX;
+        let is_replaced = self.carrier.is_some() && best_rank.is_some_and(|best| *best > self.rank());
+        is_replaced || is_too_old || is_silent
     }
 }
 
@@ -85,95 +102,8 @@ enum OutgoingResponse {
 }
 
 impl SwarmTask {
-    /// Starts the hub's networking: builds the libp2p swarm, which owns all connections to other hubs, binds its
-    /// listeners, and spawns the task that drives it. Returns a handle for sending commands to that task, the
-    /// receiver of its events, and the task itself.
-    pub(crate) fn spawn(parts: NetworkParts, routing: Routing) -> Result<Network, NetworkError> {
-        let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
-        let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
-        let peers = Peers::default();
-        let rate_limits = Arc::new(RateLimits::default());
-
-        // Set up the protocols that run on each connection. Through `sessions`, the transport tells them whom it
-        // has authenticated.
-        let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
-        let consortium = parts.membership.borrow().consortium;
-        let sessions = CompletedHellos::default();
-        let behaviour = Behaviour::new(&consortium, sessions.clone(), parts.membership.clone())?;
-        let control = behaviour.full.inner.streams.new_control();
-
-        // The task's own services need a handle to open streams. It gets no command sender, because the task stops
-        // only when all of those are gone.
-        let stream_handle = NetworkHandle {
-            control: control.clone(),
-            peers: peers.clone(),
-            rate_limits: rate_limits.clone(),
-            ..NetworkHandle::stopped()
-        };
-
-        // The services answer peers, and pass circuits (connections forwarded by another hub) on to the transport.
-        let server = RequestServer::new(parts.serve.clone());
-        let (circuit_sender, incoming_circuits) = mpsc::channel(HANDSHAKES_CONCURRENT_MAX);
-        let services = start_services(&parts, &routing, &stream_handle, &server, circuit_sender);
-
-        // A tunnel is a connection through a proxy or another hub. The transport authenticates it like a direct
-        // one.
-        let proxy = routing.proxy.clone();
-        let tunnels = TunnelTransport::new(
-            move |tunnel| open_tunnel(stream_handle.clone(), proxy.clone(), tunnel).boxed(),
-            incoming_circuits,
-        );
-        let dialling = Dialling::new(&parts, routing, peers.clone());
-        let built = transport::build(
-            &parts.identity,
-            parts.membership.clone(),
-            parts.clock,
-            parts.verifier,
-            sessions,
-            tunnels,
-        )?;
-
-        // The task starts with no allowed peers. It takes them from the member list when it runs.
-        let mut task = Self {
-            swarm: Swarm::new(built.transport, behaviour, built.peer, config),
-            topic: gossip::announcement_topic(&consortium),
-            membership: parts.membership,
-            server,
-            me: parts.identity.hub,
-            peers: peers.clone(),
-            rate_limits: rate_limits.clone(),
-            commands,
-            events: event_sender,
-            dialling,
-            allowed: BTreeSet::new(),
-            connections: BTreeMap::new(),
-            pending_events: VecDeque::new(),
-            log_requests: HashMap::new(),
-            roster_requests: HashMap::new(),
-            pending_responses: JoinSet::new(),
-        };
-
-        // Listen before spawning, so that an unusable address fails this call.
-        parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
-        let handshaker = Some(built.handshaker);
-        let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
-        Ok(Network { handle, events, task: cresset_tasks::spawn(task.run(services)) })
-    }
-
-    fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
-        let listening = self.swarm.listen_on(to_multiaddr(address));
-        listening.map(drop).map_err(|error| {
-            // libp2p displays an I/O error as an empty string.
-            let reason = match error {
-                libp2p::TransportError::Other(cause) => cause.to_string(),
-                error => error.to_string(),
-            };
-            NetworkError::Listen { address, reason }
-        })
-    }
-
     /// The network's event loop: reacts to traffic from other hubs, commands from the rest of this node, changes to
-    /// the member list, and a timer. Runs until every [`NetworkHandle`] is gone or the node shuts down, and then
+    /// the member list, and a timer. Runs until every `NetworkHandle` is gone or the node shuts down, and then
     /// stops the tasks in `services`.
     async fn run(mut self, mut services: JoinSet<()>) {
         let mut ticks = tokio::time::interval(TICK);
@@ -246,27 +176,28 @@ impl SwarmTask {
 
     /// Starts the dials that are due, and closes connections that are replaced, too old or silent.
     fn dial_and_close_stale_connections(&mut self, now: Instant) {
-        let peers = self.peers.clone();
         let direct = self.connections.values().filter(|connection| connection.carrier.is_none());
         self.dialling.start_due_dials(now, &direct.map(|connection| connection.session.hub).collect());
+        self.close_stale_connections(now);
+    }
 
-        // The best rank among each hub's connections that are old enough to replace a carried one.
+    /// Closes the connections that are replaced, too old or silent.
+    fn close_stale_connections(&mut self, now: Instant) {
+        let peers = self.peers.clone();
+        let best_ranks = self.find_best_rank_per_hub(now);
+        self.close_connections(|connection| connection.is_stale(now, &peers, best_ranks.get(&connection.session.hub)));
+    }
+
+    /// The best rank among each hub's connections that are old enough to replace a carried one.
+    fn find_best_rank_per_hub(&self, now: Instant) -> BTreeMap<HubId, ConnectionRank> {
         let mut best_ranks = BTreeMap::new();
-        for connection in
-            self.connections.values().filter(|connection| now.saturating_duration_since(connection.since) > HANDOVER)
-        {
-            let best = best_ranks.entry(connection.session.hub).or_insert(connection.rank());
-            *best = connection.rank().max(*best);
+        for connection in self.connections.values() {
+            if now.saturating_duration_since(connection.since) > HANDOVER {
+                let best = best_ranks.entry(connection.session.hub).or_insert(connection.rank());
+                *best = connection.rank().max(*best);
+            }
         }
-
-        let age_max = Duration::from_secs(CONNECTION_AGE_HOURS_MAX * 3_600);
-        self.close_connections(|connection| {
-            let age = now.saturating_duration_since(connection.since);
-            let is_silent = !connection.session.limited && !peers.is_subscribed(&connection.peer);
-            let is_replaced = connection.carrier.is_some()
-                && best_ranks.get(&connection.session.hub).is_some_and(|best| *best > connection.rank());
-            is_replaced || age > age_max || is_silent && age > SILENCE_MAX
-        });
+        best_ranks
     }
 
     /// Passes a libp2p event to its handler.
@@ -364,12 +295,7 @@ impl SwarmTask {
         // The carrier, if any, is a third hub that relays one of the connections.
         let carrier = connections.clone().find_map(|connection| connection.carrier);
         let Some(best) = connections.max_by_key(|connection| (!connection.session.limited, connection.since)) else {
-            // The hub's last connection has closed. Tell the dial schedule and the node.
-            if self.peers.remove(&hub).is_some() {
-                self.dialling.schedule.record_disconnection(&hub, Instant::now());
-                self.pending_events.push_back(NetworkEvent::PeerDown(hub));
-            }
-            return;
+            return self.remove_peer_and_notify(hub);
         };
 
         let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
@@ -384,6 +310,14 @@ impl SwarmTask {
         if self.peers.insert(peer) != Some(peer) {
             tracing::debug!(%hub, limited = peer.limited, "session established");
             self.pending_events.push_back(NetworkEvent::PeerUp(peer));
+        }
+    }
+
+    /// Removes a hub whose last connection has closed, and tells the dial schedule and the node.
+    fn remove_peer_and_notify(&mut self, hub: HubId) {
+        if self.peers.remove(&hub).is_some() {
+            self.dialling.schedule.record_disconnection(&hub, Instant::now());
+            self.pending_events.push_back(NetworkEvent::PeerDown(hub));
         }
     }
 
@@ -413,71 +347,7 @@ impl SwarmTask {
         self.swarm.behaviour_mut().full.inner.gossip.report_message_validation_result(id, from, acceptance);
     }
 
-    fn on_log_event(&mut self, event: Event<LogRequest, LogResponse>) {
-        let Some((peer, request, channel)) = forward_response_or_return_request(&mut self.log_requests, event) else {
-            return;
-        };
-        let peer = match self.check_request_limits(&peer, RateLimitedResource::LogRequests) {
-            Ok(peer) => peer,
-            Err(refusal) => return self.send_response(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
-        };
-
-        let server = self.server.clone();
-        self.pending_responses.spawn_boxed(async move {
-            let answer = server.run_blocking(move |serve| serve.log(&peer, request)).await;
-            OutgoingResponse::Log(channel, answer.unwrap_or_else(LogResponse::Refused))
-        });
-    }
-
-    /// Answers a peer's roster request in the background, or passes a response to the caller that waits for it.
-    fn on_roster_event(&mut self, event: Event<RosterRequest, RosterResponse>) {
-        let Some((peer, request, channel)) = forward_response_or_return_request(&mut self.roster_requests, event)
-        else {
-            return;
-        };
-        let peer = match self.admit_roster_request(&peer, &request) {
-            Ok(peer) => peer,
-            Err(refusal) => {
-                return self.send_response(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
-            }
-        };
-
-        let server = self.server.clone();
-        self.pending_responses.spawn_boxed(async move {
-            let answer = server.run_blocking(move |serve| serve.roster(&peer, request)).await;
-            OutgoingResponse::Roster(channel, answer.unwrap_or_else(RosterResponse::Refused))
-        });
-    }
-
-    /// Checks a roster request against the peer's limits, and then against the limit on its items.
-    fn admit_roster_request(&self, peer: &PeerId, request: &RosterRequest) -> Result<Peer, RequestRejection> {
-        let peer = self.check_request_limits(peer, select_rate_limit(request))?;
-        let has_too_many = match request {
-            RosterRequest::After(_) | RosterRequest::Policy(_) => false,
-            RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
-            RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
-        };
-        if has_too_many { Err(RequestRejection::Invalid) } else { Ok(peer) }
-    }
-
-    /// The requesting peer, if it is within the concurrency and rate limits.
-    fn check_request_limits(&self, peer: &PeerId, resource: RateLimitedResource) -> Result<Peer, RequestRejection> {
-        let peer = self.peers.find_by_peer_id(peer).ok_or(RequestRejection::Busy)?;
-        let is_allowed =
-            self.pending_responses.len() < ANSWERS_PENDING_MAX && self.rate_limits.try_consume(peer.hub, resource, 1);
-        if is_allowed { Ok(peer) } else { Err(RequestRejection::Busy) }
-    }
-
-    fn send_response(&mut self, answer: OutgoingResponse) {
-        let behaviour = self.swarm.behaviour_mut();
-        // An error only means that the peer has gone or waited too long.
-        match answer {
-            OutgoingResponse::Log(channel, response) => drop(behaviour.full.inner.log.send_response(channel, response)),
-            OutgoingResponse::Roster(channel, response) => drop(behaviour.roster.send_response(channel, response)),
-        }
-    }
-
-    /// Carries out a command that another part of the node has sent through a [`NetworkHandle`]. Never waits: a
+    /// Carries out a command that another part of the node has sent through a `NetworkHandle`. Never waits: a
     /// request to another hub is only started here, and answered when the response arrives. A reply that cannot be
     /// sent is dropped, because its caller has given up.
     fn on_command(&mut self, command: Command) {
@@ -534,64 +404,5 @@ impl SwarmTask {
             Err(PublishError::MessageTooLarge) => Err(RequestError::TooLarge),
             Err(_) => Err(RequestError::Overloaded),
         }
-    }
-}
-
-/// The rate limit that a request counts against. Pushing no suspensions only reads this hub's state, so it gets the higher limit.
-fn select_rate_limit(request: &RosterRequest) -> RateLimitedResource {
-    match request {
-        RosterRequest::Suspensions(all) if all.is_empty() => RateLimitedResource::LogRequests,
-        _ => RateLimitedResource::RosterRequests,
-    }
-}
-
-/// Passes a response or failure to the caller that waits for it. Returns an incoming request, which must be answered.
-fn forward_response_or_return_request<Req, Resp>(
-    pending: &mut HashMap<OutboundRequestId, oneshot::Sender<Result<Resp, RequestError>>>,
-    event: Event<Req, Resp>,
-) -> Option<(PeerId, Req, ResponseChannel<Resp>)> {
-    let (id, outcome) = match event {
-        Event::Message { peer, message, .. } => match message {
-            Message::Request { request, channel, .. } => return Some((peer, request, channel)),
-            Message::Response { request_id, response } => (request_id, Ok(response)),
-        },
-        Event::OutboundFailure { request_id, error, .. } => (request_id, Err(convert_outbound_failure(&error))),
-        _ => return None,
-    };
-
-    // The caller may have given up.
-    let _ = pending.remove(&id)?.send(outcome);
-    None
-}
-
-fn convert_outbound_failure(failure: &OutboundFailure) -> RequestError {
-    match failure {
-        OutboundFailure::Timeout => RequestError::TimedOut,
-        OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => RequestError::UnexpectedAnswer,
-        _ => RequestError::NotConnected,
-    }
-}
-
-/// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
-const EVENTS_WAITING_MAX: usize = 1_024;
-
-/// Capacity of the command channel; callers wait when it is full.
-const COMMANDS_WAITING_MAX: usize = 256;
-
-impl Network {
-    /// Starts listening and dialling. Needs a multi-threaded tokio runtime with time and I/O.
-    ///
-    /// # Errors
-    /// [`NetworkError`] if the identity is unusable or an address cannot be bound.
-    pub fn start(parts: NetworkParts) -> Result<Self, NetworkError> {
-        Self::start_with(parts, Routing::default())
-    }
-
-    /// Like [`Network::start`], with settings for a proxy and carriers.
-    ///
-    /// # Errors
-    /// As for [`Network::start`].
-    pub fn start_with(parts: NetworkParts, routing: Routing) -> Result<Self, NetworkError> {
-        SwarmTask::spawn(parts, routing)
     }
 }

@@ -197,9 +197,8 @@ impl Hello {
         // An outdated, suspended or revoked hub is limited rather than refused. It still gets the roster, so that
         // it can tell its operator why it is cut off.
         let roster = compare_rosters(membership, &body);
-        let is_revoked = membership.revocations().refuses(&self.session.peer_certificate, membership.version);
-        let is_too_old = version < membership.versions.min;
-        let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked || is_too_old;
+        let limited = roster != RosterRelation::Same
+            || !is_eligible_for_full_session(membership, member, &self.session.peer_certificate, version);
 
         // Both ends take the keys from the older of their two rosters, which both of them know.
         let own_authentication_key = membership.authentication_key(&self.session.own_hub, body.roster_version).cloned();
@@ -272,32 +271,36 @@ impl AuthenticatedPeer {
     /// version alone does not end a session, because the peer will catch up.
     pub fn stands(&self, membership: &Membership) -> bool {
         let Some(member) = membership.hub(&self.hub) else { return false };
-
-        // A full session needs the current roster's key; a limited one needs the key of the peer's roster version.
-        let key_version = if self.limited { self.roster_version } else { membership.version };
-        let is_admitted = member.may_connect()
-            && member.tls_keys.contains(&self.key)
-            && membership.authentication_key(&self.hub, key_version) == Some(&self.authentication_key);
-        if !is_admitted {
+        if !member.may_connect() || !self.has_accepted_keys(membership, member) {
             return false;
         }
 
-        let is_revoked = membership.revocations().refuses(&self.certificate, membership.version);
-        let is_active = member.status == HubStatus::Active && !is_revoked && self.version >= membership.versions.min;
-        let has_same_roster = self.roster_version == membership.version && self.roster_digest == membership.digest;
-        if !self.limited {
-            return is_active && (has_same_roster || self.roster_version < membership.version);
+        let is_eligible = is_eligible_for_full_session(membership, member, &self.certificate, self.version);
+        if self.limited {
+            // End a limited session if a new hello could give a full one.
+            return !(is_eligible && self.could_upgrade_to_full_session(membership));
         }
+        is_eligible && (self.has_same_roster(membership) || self.roster_version < membership.version)
+    }
 
-        // End a limited session if a new hello could give a full one.
-        !(is_active && self.could_upgrade_to_full_session(membership, has_same_roster))
+    /// Whether `membership` accepts the TLS key and the authentication key of this session.
+    fn has_accepted_keys(&self, membership: &Membership, member: &Member) -> bool {
+        // A full session needs the current roster's key; a limited one needs the key of the peer's roster version.
+        let key_version = if self.limited { self.roster_version } else { membership.version };
+        member.tls_keys.contains(&self.key)
+            && membership.authentication_key(&self.hub, key_version) == Some(&self.authentication_key)
+    }
+
+    /// Whether the roster that the peer named in its hello is the one of `membership`.
+    fn has_same_roster(&self, membership: &Membership) -> bool {
+        self.roster_version == membership.version && self.roster_digest == membership.digest
     }
 
     /// Returns whether a new hello could find equal rosters, and so turn a limited session into a full one.
-    fn could_upgrade_to_full_session(&self, membership: &Membership, has_same_roster: bool) -> bool {
+    fn could_upgrade_to_full_session(&self, membership: &Membership) -> bool {
         // If we have overtaken the peer's roster, the peer may have advanced too, which only a new hello reveals.
         let is_overtaken = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
-        self.roster == RosterRelation::Same || has_same_roster || is_overtaken
+        self.roster == RosterRelation::Same || self.has_same_roster(membership) || is_overtaken
     }
 }
 
@@ -358,6 +361,12 @@ impl HelloSession {
             body_digest,
         ])
     }
+}
+
+/// Whether `member` is active, its certificate is not revoked, and the roster accepts its wire version.
+fn is_eligible_for_full_session(membership: &Membership, member: &Member, certificate: &Serial, version: u16) -> bool {
+    let is_revoked = membership.revocations().refuses(certificate, membership.version);
+    member.status == HubStatus::Active && !is_revoked && version >= membership.versions.min
 }
 
 fn negotiate_version(own: VersionRange, peer: VersionRange) -> Option<u16> {

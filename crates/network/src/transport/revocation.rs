@@ -11,7 +11,7 @@ use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 use x509_cert::Certificate;
-use x509_cert::crl::CertificateList;
+use x509_cert::crl::{CertificateList, RevokedCert};
 use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, CrlNumber, KeyUsage, SubjectKeyIdentifier};
@@ -118,12 +118,7 @@ impl RevocationList {
         }
         let next_update = tbs.next_update.ok_or(ListError::NextUpdate)?.to_unix_duration().as_secs();
 
-        let mut entries = Vec::new();
-        for revoked in tbs.revoked_certificates.unwrap_or_default() {
-            let revoked_at = UnixSeconds(revoked.revocation_date.to_unix_duration().as_secs());
-            entries.push((Serial::new(revoked.serial_number.as_bytes()), revoked_at));
-        }
-
+        let entries = tbs.revoked_certificates.unwrap_or_default().iter().map(read_serial_and_date).collect();
         Ok(Self { number: Serial::new(number.0.as_bytes()), next_update: UnixSeconds(next_update), entries })
     }
 
@@ -131,6 +126,12 @@ impl RevocationList {
     pub fn follows(&self, other: &Self) -> bool {
         (self.number.0.len(), &self.number) > (other.number.0.len(), &other.number)
     }
+}
+
+/// The serial number of a revoked certificate, and the time of its revocation.
+fn read_serial_and_date(revoked: &RevokedCert) -> (Serial, UnixSeconds) {
+    let revoked_at = UnixSeconds(revoked.revocation_date.to_unix_duration().as_secs());
+    (Serial::new(revoked.serial_number.as_bytes()), revoked_at)
 }
 
 /// Checks that a list identifies the issuer's key, because CAs can share a name.

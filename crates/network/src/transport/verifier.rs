@@ -68,11 +68,7 @@ impl PeerVerifier {
         let certificate = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
 
         // Look the key up first. That is cheap, whereas the chain costs two signature checks.
-        let key = SpkiDigest(sha256(&certificate.subject_public_key_info()));
-        let member = membership.by_key(&key).ok_or_else(|| certificate_error(CertificateRefused::NotInRoster))?;
-        if !member.may_connect() {
-            return Err(certificate_error(CertificateRefused::NotAdmitted));
-        }
+        let member = find_admitted_key_holder(&membership, &certificate).map_err(certificate_error)?;
 
         // The certificate must name the domain that the roster lists for that hub, and no other.
         let names_member = |names: &SubjectAltName| has_only_dns_name(names, &member.domain);
@@ -90,6 +86,16 @@ impl PeerVerifier {
         report_if_revoked(&membership, member, Serial::new(certificate.serial()));
         Ok(())
     }
+}
+
+/// Returns the hub to which the roster assigns the certificate's key, if that hub may connect.
+fn find_admitted_key_holder<'m>(
+    membership: &'m Membership,
+    certificate: &EndEntityCert<'_>,
+) -> Result<&'m Member, CertificateRefused> {
+    let key = SpkiDigest(sha256(&certificate.subject_public_key_info()));
+    let member = membership.by_key(&key).ok_or(CertificateRefused::NotInRoster)?;
+    if member.may_connect() { Ok(member) } else { Err(CertificateRefused::NotAdmitted) }
 }
 
 /// Raises an alarm the first time that a hub presents a revoked certificate.
