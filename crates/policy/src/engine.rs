@@ -195,21 +195,26 @@ impl Engine {
         let CedarInputs { exact, generalised } = self.build_cedar_inputs(input, schema)?;
         let response = self.run_authorizer(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
         let mut rule_ids = deciding_rule_ids(&response);
-        match response.decision() {
-            CedarDecision::Deny if rule_ids.is_empty() => {
-                return Some(self.build_denial(BTreeSet::from([DEFAULT_DENY])));
+        if response.decision() == CedarDecision::Deny {
+            if rule_ids.is_empty() {
+                rule_ids.insert(DEFAULT_DENY);
             }
-            CedarDecision::Deny => return Some(self.build_denial(rule_ids)),
-            CedarDecision::Allow => {}
+            return Some(self.build_denial(rule_ids));
+        }
+        if !question.discloses_content() {
+            return Some(self.build_permit(rule_ids, BTreeSet::new()));
         }
 
         // The context of `oblige` is a subset of every action's context, so the input can be reused.
-        let obliging =
-            if question.discloses_content() { Some(self.run_authorizer(&exact, OBLIGE, None)?) } else { None };
-        let obliging_rule_ids = obliging.as_ref().map(deciding_rule_ids).unwrap_or_default();
+        let obliging = self.run_authorizer(&exact, OBLIGE, None)?;
+        Some(self.build_permit(rule_ids, deciding_rule_ids(&obliging)))
+    }
+
+    /// Builds a permit that names the rules of both sets, and carries the obligations of the second.
+    fn build_permit<'a>(&self, mut rule_ids: BTreeSet<&'a str>, obliging_rule_ids: BTreeSet<&'a str>) -> Decision {
         let obligations = self.collect_obligations(&obliging_rule_ids);
         rule_ids.extend(obliging_rule_ids);
-        Some(Decision { outcome: Outcome::Permit, rules: self.rules_sorted_by_rank(rule_ids), obligations })
+        Decision { outcome: Outcome::Permit, rules: self.rules_sorted_by_rank(rule_ids), obligations }
     }
 
     /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.

@@ -62,13 +62,7 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
         let is_released = released.contains(&class);
 
         explanations.push(if is_released {
-            // Shared: list the conditions attached (obligations), and the rules that permit it.
-            let mut obligations: BTreeSet<Obligation> = answer.obligations.iter().copied().collect();
-            if strips_attribution {
-                obligations.insert(STRIP);
-            }
-            let reasons = explain_rules(engine, &input, &answer.rules);
-            DecisionExplanation { units, outcome: Outcome::Permit, reasons, obligations }
+            explain_released(engine, &input, answer, units, strips_attribution)
         } else {
             // Withheld: by a rule of its own, or because the hub may not have the object at all.
             explain_withheld(engine, &input, answer, units)
@@ -77,6 +71,22 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
 
     explanations.sort_by(|a, b| a.units.cmp(&b.units));
     explanations
+}
+
+/// Explains why `units` are released: the rules that permit it, and the conditions attached (obligations).
+fn explain_released(
+    engine: &Engine,
+    input: &DecisionInput,
+    answer: &RecordedDecision,
+    units: Vec<u32>,
+    strips_attribution: bool,
+) -> DecisionExplanation {
+    let mut obligations = answer.obligations.clone();
+    if strips_attribution {
+        obligations.insert(STRIP);
+    }
+    let reasons = explain_rules(engine, input, &answer.rules);
+    DecisionExplanation { units, outcome: Outcome::Permit, reasons, obligations }
 }
 
 /// Explains why `units` are withheld. Even permitted ones are, if the recipient may not have the object's container.

@@ -214,23 +214,22 @@ impl ReleaseAudit {
     pub fn groups_of_recipients(&self) -> BTreeMap<BTreeMap<u32, BTreeSet<Obligation>>, Vec<HubId>> {
         let mut groups: BTreeMap<_, Vec<HubId>> = BTreeMap::new();
         for (index, recipient) in self.recipients.iter().enumerate() {
-            let released: BTreeMap<u32, BTreeSet<Obligation>> = self
-                .released_classes(index)
-                .into_iter()
-                .map(|class| {
-                    (
-                        class,
-                        self.answer(class, index)
-                            .map(RecordedDecision::content_changing_obligations)
-                            .unwrap_or_default(),
-                    )
-                })
-                .collect();
+            let released = self.collect_redactions_by_released_class(index);
             if !released.is_empty() {
                 groups.entry(released).or_default().push(recipient.hub);
             }
         }
         groups
+    }
+
+    /// Maps each class that is released to a recipient to its content-changing obligations.
+    fn collect_redactions_by_released_class(&self, recipient: usize) -> BTreeMap<u32, BTreeSet<Obligation>> {
+        let mut redactions = BTreeMap::new();
+        for class in self.released_classes(recipient) {
+            let obligations = self.answer(class, recipient).map(RecordedDecision::content_changing_obligations);
+            redactions.insert(class, obligations.unwrap_or_default());
+        }
+        redactions
     }
 
     /// Checks that the table is complete, in order and within its limits.

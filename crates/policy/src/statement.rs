@@ -33,43 +33,41 @@ pub(crate) fn split_statements(text: &str) -> Vec<Statement<'_>> {
 /// being misled, for example by a semicolon in a string. Each byte becomes one space, so an offset into the result
 /// is also valid in `text`.
 pub(crate) fn mask_strings_and_comments(text: &str) -> String {
-    #[derive(PartialEq)]
-    enum LexerState {
-        Code,
-        Quotes,
-        Comment,
-    }
-
-    let mut state = LexerState::Code;
     let mut masked = String::with_capacity(text.len());
-    let mut characters = text.chars().peekable();
-    while let Some(character) = characters.next() {
-        let mut bytes_to_mask = character.len_utf8();
-        match (&state, character) {
-            // A string or a line comment begins. Its delimiters are masked too.
-            (LexerState::Code, '"') => state = LexerState::Quotes,
-            (LexerState::Code, '/') if characters.peek() == Some(&'/') => state = LexerState::Comment,
-            // Only ASCII code is copied. Everything else is masked below.
-            (LexerState::Code, _) if character.is_ascii() => {
-                masked.push(character);
-                continue;
-            }
-            // Consume the escaped character too, because it may be a quote.
-            (LexerState::Quotes, '\\') => {
-                if let Some(escaped) = characters.next() {
-                    bytes_to_mask += escaped.len_utf8();
-                }
-            }
-
-            // A string ends at its closing quote, and a comment at the end of the line.
-            (LexerState::Quotes, '"') | (LexerState::Comment, '\n') => state = LexerState::Code,
-            _ => {}
+    let mut rest = text;
+    while let Some(first) = rest.chars().next() {
+        match measure_maskable_prefix(rest) {
+            Some(bytes) => masked.extend(std::iter::repeat_n(' ', bytes)),
+            None => masked.push(first),
         }
-
-        masked.extend(std::iter::repeat_n(' ', bytes_to_mask));
+        rest = text.get(masked.len()..).unwrap_or_default();
     }
-
     masked
+}
+
+/// The length in bytes of the string literal, comment line or non-ASCII character with which `text` begins, if any.
+fn measure_maskable_prefix(text: &str) -> Option<usize> {
+    match text.chars().next()? {
+        '"' => Some(measure_string_literal(text)),
+        '/' if text.starts_with("//") => Some(text.find('\n').map_or(text.len(), |newline| newline + 1)),
+        first if first.is_ascii() => None,
+        first => Some(first.len_utf8()),
+    }
+}
+
+/// The length in bytes of the string literal with which `text` begins, with its quotes. An open one runs to the end.
+fn measure_string_literal(text: &str) -> usize {
+    let mut characters = text.char_indices().skip(1);
+    while let Some((at, character)) = characters.next() {
+        if character == '"' {
+            return at + 1;
+        }
+        if character == '\\' {
+            // Skip the escaped character, because it may be a quote.
+            characters.next();
+        }
+    }
+    text.len()
 }
 
 #[cfg(test)]

@@ -120,25 +120,28 @@ fn find_minimal_change_sets(
 
     // Try single changes first, then pairs, and so on. Each try uses up some of the budget.
     let mut solutions: Vec<Vec<SuggestedChange>> = Vec::new();
-    for size in 1..=CHANGES_MAX {
-        for changes in list_combinations(&sorted_changes, size) {
-            if solutions.len() == WAYS_MAX || budget.are_used_up() {
-                return solutions;
-            }
+    for changes in (1..=CHANGES_MAX).flat_map(|size| list_combinations(&sorted_changes, size)) {
+        if solutions.len() == WAYS_MAX || budget.are_used_up() {
+            break;
+        }
 
-            // If naming the hub is enough, there is no point in suggesting that together with something else.
-            if includes_known_solution(&changes, &solutions) {
-                continue;
-            }
+        // If naming the hub is enough, there is no point in suggesting that together with something else.
+        if includes_known_solution(&changes, &solutions) {
+            continue;
+        }
 
-            budget.0 -= 1;
-            if inputs.iter().all(|input| engine.evaluate(&apply_changes(input, &changes)).is_permit()) {
-                solutions.push(changes);
-            }
+        budget.0 -= 1;
+        if are_all_permitted_after_changes(engine, inputs, &changes) {
+            solutions.push(changes);
         }
     }
 
     solutions
+}
+
+/// Whether policy permits each of `inputs` once `changes` are applied to it.
+fn are_all_permitted_after_changes(engine: &Engine, inputs: &[DecisionInput], changes: &[SuggestedChange]) -> bool {
+    inputs.iter().all(|input| engine.evaluate(&apply_changes(input, changes)).is_permit())
 }
 
 /// Lists the candidate changes for all `inputs`, each once, from least to most effort.
@@ -302,17 +305,7 @@ impl SuggestedChange {
             }
 
             // A reviewer declares that the value identifies an attacker, and not someone who needs protection.
-            Self::AttackersIdentifier => {
-                marking.identifier_role = IdentifierRole::Attacker;
-                // An attacker's identifiers are not personal data and have no coarser forms.
-                marking.findings.personal_data.clear();
-                marking.findings.coarser.clear();
-
-                // If that question was why the data was held for review, the hold ends.
-                if marking.held == Some(HeldReason::UnknownRole) {
-                    marking.held = None;
-                }
-            }
+            Self::AttackersIdentifier => attribute_identifier_to_attacker(marking),
 
             // Once an unreadable label is corrected, the data no longer waits for review.
             Self::CorrectLabel => marking.held = None,
@@ -333,15 +326,29 @@ impl SuggestedChange {
             }
             Self::LiftGroups => marking.groups = None,
             Self::KeepLonger => marking.destroy_by = None,
-            Self::Relabel(Reverse(label)) => {
-                // Only ever lower the confidentiality label (TLP). The same change is applied to a part and to
-                // its whole document, and one of them may be lower already.
-                if marking.tlp > *label {
-                    marking.tlp = *label;
-                    marking.tlp_is_default = false;
-                }
-            }
+            Self::Relabel(Reverse(label)) => lower_tlp(marking, *label),
             Self::ActiveMember => hub.status = HubStatus::Active,
         }
+    }
+}
+
+/// Gives the identifier the attacker's role, and drops what followed from its former role.
+fn attribute_identifier_to_attacker(marking: &mut MarkingClass) {
+    marking.identifier_role = IdentifierRole::Attacker;
+    // An attacker's identifiers are not personal data and have no coarser forms.
+    marking.findings.personal_data.clear();
+    marking.findings.coarser.clear();
+
+    // If the role was why the data was held for review, the hold ends.
+    if marking.held == Some(HeldReason::UnknownRole) {
+        marking.held = None;
+    }
+}
+
+/// Never raises the label: the same change is applied to a part and to its document, and one may be lower already.
+fn lower_tlp(marking: &mut MarkingClass, label: Tlp) {
+    if marking.tlp > label {
+        marking.tlp = label;
+        marking.tlp_is_default = false;
     }
 }

@@ -72,15 +72,23 @@ fn explain_dead_rule(
         return Some((message, "keep it if it must apply even when a later release changes the baseline"));
     }
 
-    // Or another of the author's rules does. Two equivalent rules subsume each other, but only the later one
-    // should be reported, so ignore the later rules that this one subsumes.
-    let earlier = siblings.iter().take(index);
-    let later = siblings.iter().skip(index + 1).filter(|other| !subsumes_rule(rule, other));
-    let other = earlier.chain(later).find(|other| subsumes_rule(other, rule))?;
-
-    let id = other.policy.annotation("id").unwrap_or_default();
+    // Or another of the author's rules does.
+    let other = find_subsuming_sibling(rule, index, siblings)?;
+    let id = other.annotation("id").unwrap_or_default();
     let message = format!("this rule is redundant: `{id}` applies whenever it does");
     Some((message, "remove it, unless you want its @words shown among the reasons"))
+}
+
+/// Finds another of `siblings` that subsumes `rule`, which is at `index`. Two equivalent rules subsume each other, but
+/// only the later one should be reported, so the later rules that `rule` subsumes are ignored.
+fn find_subsuming_sibling<'a>(
+    rule: &AnalysedRule<'_>,
+    index: usize,
+    siblings: &[AnalysedRule<'a>],
+) -> Option<&'a Policy> {
+    let earlier = siblings.iter().take(index);
+    let later = siblings.iter().skip(index + 1).filter(|other| !subsumes_rule(rule, other));
+    Some(earlier.chain(later).find(|other| subsumes_rule(other, rule))?.policy)
 }
 
 /// Whether the condition requires a subexpression to be both true and false, or an attribute to equal two different values.

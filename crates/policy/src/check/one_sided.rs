@@ -24,31 +24,33 @@ const EXPORT_HINT: &str =
 /// that this is intended.
 pub(super) fn find_one_sided_rules(policies: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
     let rules: Vec<ForbidRule<'_>> = policies.iter().filter_map(ForbidRule::from_policy).collect();
+    rules.iter().filter_map(|rule| build_warning_if_one_sided(rule, &rules)).collect()
+}
 
-    let mut faults = Vec::new();
-    for rule in &rules {
-        let (named_action, missing_action, message, hint) = match (rule.forbids(SERVE), rule.forbids(EXPORT)) {
-            (true, false) => (SERVE, EXPORT, SERVE_ONLY, SERVE_HINT),
+/// Returns a warning if `rule` leaves one way of reading open, and none of `rules` closes it.
+fn build_warning_if_one_sided<'a>(rule: &ForbidRule<'a>, rules: &[ForbidRule<'a>]) -> Option<UnlocatedFinding> {
+    let gap = rule.find_action_gap()?;
 
-            // A rule that is explicitly about export channels, or about accounts other than people, is fine.
-            (false, true) if !rule.condition_excludes_serve() => (EXPORT, SERVE, EXPORT_ONLY, EXPORT_HINT),
-            _ => continue,
-        };
-
-        // Another rule may forbid the missing action in the same cases. The limit bounds this quadratic search.
-        if rules.iter().take(COMPARED_MAX).any(|other| other.forbids(missing_action) && other.applies_whenever(rule)) {
-            continue;
-        }
-
-        // Point the warning at the place where the rule names its one action.
-        faults.push(UnlocatedFinding {
-            severity: Severity::Warning,
-            message: message.to_owned(),
-            hint: hint.to_owned(),
-            range: rule.parsed.statement.literal_or_keyword_range(named_action),
-        });
+    // Another rule may forbid the missing action in the same cases. The limit bounds this quadratic search.
+    if rules.iter().take(COMPARED_MAX).any(|other| other.forbids(gap.missing) && other.applies_whenever(rule)) {
+        return None;
     }
-    faults
+
+    // Point the warning at the place where the rule names its one action.
+    Some(UnlocatedFinding {
+        severity: Severity::Warning,
+        message: gap.message.to_owned(),
+        hint: gap.hint.to_owned(),
+        range: rule.parsed.statement.literal_or_keyword_range(gap.named),
+    })
+}
+
+/// The action that a rule names, the one that it misses, and what to tell its author.
+struct ActionGap {
+    named: &'static str,
+    missing: &'static str,
+    message: &'static str,
+    hint: &'static str,
 }
 
 struct ForbidRule<'a> {
@@ -73,6 +75,19 @@ impl<'a> ForbidRule<'a> {
             ActionConstraint::Any => true,
             ActionConstraint::Eq(named) => named.id().unescaped() == action,
             ActionConstraint::In(all) => all.iter().any(|named| named.id().unescaped() == action),
+        }
+    }
+
+    /// Finds the way of reading that the rule leaves open, if it forbids only the other.
+    fn find_action_gap(&self) -> Option<ActionGap> {
+        match (self.forbids(SERVE), self.forbids(EXPORT)) {
+            (true, false) => Some(ActionGap { named: SERVE, missing: EXPORT, message: SERVE_ONLY, hint: SERVE_HINT }),
+
+            // A rule that is explicitly about export channels, or about accounts other than people, is fine.
+            (false, true) if !self.condition_excludes_serve() => {
+                Some(ActionGap { named: EXPORT, missing: SERVE, message: EXPORT_ONLY, hint: EXPORT_HINT })
+            }
+            _ => None,
         }
     }
 

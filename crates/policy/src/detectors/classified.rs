@@ -136,6 +136,11 @@ pub(super) fn find_classification_authority(text: &str) -> Option<Classification
         return None;
     }
 
+    find_strongest_mark_authority(text).or_else(|| find_isolated_mark_authority(text))
+}
+
+/// The authority with the highest precedence among those whose marks appear anywhere in `text`.
+fn find_strongest_mark_authority(text: &str) -> Option<ClassificationAuthority> {
     let words = normalise_words(text);
     let mut strongest = None;
     for found in SEARCH.find_overlapping_iter(&words) {
@@ -146,10 +151,11 @@ pub(super) fn find_classification_authority(text: &str) -> Option<Classification
             strongest = strongest.max(Some(*authority));
         }
     }
-    if strongest.is_some() {
-        return strongest;
-    }
+    strongest
+}
 
+/// The authority of the first mark that stands alone in `text`.
+fn find_isolated_mark_authority(text: &str) -> Option<ClassificationAuthority> {
     text.split(is_phrase_delimiter).flat_map(|part| part.split(" - ")).find_map(match_isolated_mark)
 }
 

@@ -79,17 +79,8 @@ impl Detectors {
         // One unit may become several, so remember where each old one now starts.
         for old_unit in old_units {
             new_positions.push(object.units.len() as u32);
-            for MarkedUnit { mut unit, repeats } in splitter.mark_and_split(old_unit) {
-                // This unit quotes a value from the unit at index `source`, and has inherited its restriction.
-                if let Some((source, restriction)) = repeats {
-                    record_repeated_value(&mut report, &unit, object.units.len() as u32, source, &restriction);
-                }
-
-                // Add less precise forms that can be shared instead, such as the network of a victim's address.
-                if needs_coarser_forms(&unit) {
-                    coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
-                }
-                object.units.push(unit);
+            for marked in splitter.mark_and_split(old_unit) {
+                self.append_and_report_unit(schema, object, marked, &mut report);
             }
         }
 
@@ -98,6 +89,26 @@ impl Detectors {
             repeat.source = new_positions.get(repeat.source as usize).copied().unwrap_or_default();
         }
         report
+    }
+
+    /// Appends a unit to `object`, with any coarser forms that it needs. Reports it if it repeats a restricted value.
+    fn append_and_report_unit(
+        &self,
+        schema: &dyn Schema,
+        object: &mut CtiObject,
+        marked: MarkedUnit,
+        report: &mut RepeatedValueReport,
+    ) {
+        let MarkedUnit { mut unit, repeats } = marked;
+        if let Some((source, restriction)) = repeats {
+            record_repeated_value(report, &unit, object.units.len() as u32, source, &restriction);
+        }
+
+        // Add less precise forms that can be shared instead, such as the network of a victim's address.
+        if needs_coarser_forms(&unit) {
+            coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
+        }
+        object.units.push(unit);
     }
 }
 

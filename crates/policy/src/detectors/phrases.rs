@@ -83,27 +83,28 @@ impl PhraseIndex {
             recent.truncate(WORDS_MAX - 1);
             recent.push_front(word);
 
-            // Most words end no phrase. For the others we get a bit set of phrase lengths: 0b101 means that phrases
-            // of one and of three words end with this word.
-            let Some(mut lengths) = self.lengths.get(&word.hash).copied() else { continue };
-
-            // Extend the run backwards, hashing one more word each time. `lengths` is shifted in step,
-            // so its lowest bit always stands for the run's current length.
-            let mut key = FNV_OFFSET;
-            let mut chars = 0;
-            for word in &recent {
-                key = mix_hash(key, word.hash);
-                chars += word.chars;
-                if lengths & 1 == 1 && chars >= chars_min {
-                    candidate(key);
-                }
-                lengths >>= 1;
-
-                // No longer phrase ends with this word.
-                if lengths == 0 {
-                    break;
-                }
+            // Most words end no phrase.
+            if let Some(&lengths) = self.lengths.get(&word.hash) {
+                for_each_suffix_hash(&recent, lengths, chars_min, candidate);
             }
+        }
+    }
+}
+
+/// Calls `candidate` with the hash of each run of the latest words that has one of `lengths` and at least `chars_min`
+/// characters. `recent` has the newest word first. `lengths` is a bit set: 0b101 stands for one word and three words.
+fn for_each_suffix_hash(recent: &VecDeque<HashedWord>, lengths: u32, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
+    let longest = (u32::BITS - lengths.leading_zeros()) as usize;
+
+    let mut key = FNV_OFFSET;
+    let mut chars = 0;
+    for (index, word) in recent.iter().take(longest).enumerate() {
+        key = mix_hash(key, word.hash);
+        chars += word.chars;
+
+        let is_phrase_length = lengths & (1 << index) != 0;
+        if is_phrase_length && chars >= chars_min {
+            candidate(key);
         }
     }
 }

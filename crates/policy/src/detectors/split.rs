@@ -54,11 +54,7 @@ impl<'a> UnitSplitter<'a> {
 
     /// Marks the next unit. Yields it, followed by a new unit for each field that was split off.
     pub(super) fn mark_and_split(&mut self, mut unit: Unit) -> impl Iterator<Item = MarkedUnit> + use<> {
-        if let Some(first) = unit.attributes.first() {
-            // An element's units are contiguous, so the first unit outside it ends the element.
-            while self.enclosing.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
-        }
-        let inherited = self.enclosing.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default();
+        let inherited = self.unwind_to_enclosing_restriction(&unit);
         unit.marking = inherited.apply_to(&unit.marking);
 
         let depth = common_prefix_len(&unit.attributes);
@@ -74,6 +70,15 @@ impl<'a> UnitSplitter<'a> {
         separable.retain(|(_, finding)| finding.restriction.tightens(&unit.marking));
         let split_units = split_off_fields(&mut unit, depth, separable);
         std::iter::once(MarkedUnit { unit, repeats: unit_finding.repeats }).chain(split_units)
+    }
+
+    /// Leaves the elements that end before `unit`, and returns the restriction of the innermost one that remains.
+    fn unwind_to_enclosing_restriction(&mut self, unit: &Unit) -> Restriction {
+        if let Some(first) = unit.attributes.first() {
+            // An element's units are contiguous, so the first unit outside it ends the element.
+            while self.enclosing.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
+        }
+        self.enclosing.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default()
     }
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.

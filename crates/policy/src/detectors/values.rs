@@ -131,26 +131,40 @@ impl ValueCollector<'_> {
         if !value.contains('/')
             && let Some((_, domain)) = value.rsplit_once('@')
         {
-            // An email address. Phishing links carry their recipient in Base64.
-            self.add_spellings(occurrence, &BASE64.encode(value.as_bytes()));
-
-            // A target's domain names their organisation, unless it is a known public mail provider's.
-            if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
-                self.add_spellings(ValueOccurrence::Mention, domain);
-            }
+            self.add_mailbox_variants(value, domain, occurrence, kind);
         } else if value.contains(['/', ':', '|']) {
-            // A URL. A restricted link to a report does not make the hosting site sensitive.
-            if kind != ValueKind::Link {
-                let host = strip_scheme(value).split(['/', '?', '#']).next().unwrap_or_default();
-                self.add_from_word(host);
-            }
-        } else if let Some((first_label, parent_domain)) = value.split_once('.') {
-            // A host name. It may be repeated without `www`, or as the bare name of the machine.
-            if first_label.eq_ignore_ascii_case("www") {
-                self.add_spellings(ValueOccurrence::Mention, parent_domain);
-            } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first_label) {
-                self.add_spellings(ValueOccurrence::Mention, first_label);
-            }
+            self.add_url_host(value, kind);
+        } else {
+            self.add_short_host_name(value, kind, is_labelled);
+        }
+    }
+
+    /// Adds the forms that give away an email address at `domain`.
+    fn add_mailbox_variants(&mut self, mailbox: &str, domain: &str, occurrence: ValueOccurrence, kind: ValueKind) {
+        // Phishing links carry their recipient in Base64.
+        self.add_spellings(occurrence, &BASE64.encode(mailbox.as_bytes()));
+
+        // A target's domain names their organisation, unless it is a known public mail provider's.
+        if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
+            self.add_spellings(ValueOccurrence::Mention, domain);
+        }
+    }
+
+    /// Adds the host of a URL, except for a link to a report, which does not make the hosting site sensitive.
+    fn add_url_host(&mut self, url: &str, kind: ValueKind) {
+        if kind != ValueKind::Link {
+            let host = strip_scheme(url).split(['/', '?', '#']).next().unwrap_or_default();
+            self.add_from_word(host);
+        }
+    }
+
+    /// Adds a host name without its `www`, or as the bare name of the machine.
+    fn add_short_host_name(&mut self, host: &str, kind: ValueKind, is_labelled: bool) {
+        let Some((first_label, parent_domain)) = host.split_once('.') else { return };
+        if first_label.eq_ignore_ascii_case("www") {
+            self.add_spellings(ValueOccurrence::Mention, parent_domain);
+        } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first_label) {
+            self.add_spellings(ValueOccurrence::Mention, first_label);
         }
     }
 

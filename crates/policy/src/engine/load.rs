@@ -259,7 +259,8 @@ impl EngineBuilder {
     }
 
     fn has_only_action(&self, policy: &Policy, action: &str) -> bool {
-        matches!(policy.action_constraint(), ActionConstraint::Eq(uid) if uid == self.engine.entity_builder.action_uid(action))
+        let ActionConstraint::Eq(uid) = policy.action_constraint() else { return false };
+        uid == self.engine.entity_builder.action_uid(action)
     }
 }
 
