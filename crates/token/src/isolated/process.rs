@@ -127,17 +127,23 @@ impl SignerProcess {
             Err(error) => return Ok(Err(error)),
         };
 
+        let response = self.send_and_await_response(number, &frame)?;
+        Ok(decode_response(&response))
+    }
+
+    /// Sends the request with this `number`, and waits for its response. Kills a signer that does not respond in time.
+    fn send_and_await_response(&self, number: u64, request: &Frame) -> Result<Frame, SignerLost> {
         // Register before sending, so that the reader thread knows where the response goes. The map of waiting callers
         // is gone if the process has ended.
         let (sender, receiver) = sync_channel(1);
         self.calls.lock_waiting_callers().as_mut().ok_or(SignerLost)?.insert(number, sender);
 
         // Lock the socket only for the write, so that others can send while we wait.
-        let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
+        let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), request);
         if written.is_ok()
             && let Ok(response) = receiver.recv_timeout(ANSWER_DEADLINE)
         {
-            return Ok(decode_response(&response));
+            return Ok(response);
         }
 
         // The signer crashed or hangs. Kill it, which also fails all other waiting calls.

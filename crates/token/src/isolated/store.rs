@@ -146,17 +146,18 @@ impl IsolatedKeyStore {
             return Err(state.unavailable_error(retry_after));
         }
 
-        match SignerProcess::spawn_and_log_in(&self.config, &self.pin, state.last_login, self.command) {
-            Ok((signer, _)) => {
-                // The PIN was accepted, so the doubts about it are cleared.
-                state.last_login = LastLogin::Answered;
-                state.is_pin_withheld = false;
-                Ok(state.signer.insert(Arc::new(signer)).clone())
-            }
+        self.start_signer(&mut state)
+    }
 
-            // Remember the failure, which decides whether and when we try again.
-            Err(fault) => Err(state.record_start_failure(&fault)),
-        }
+    /// Starts a signer and records the outcome in `state`. A failure decides whether and when we try again.
+    fn start_signer(&self, state: &mut SignerState) -> Result<Arc<SignerProcess>, KeyStoreError> {
+        let (signer, _) = SignerProcess::spawn_and_log_in(&self.config, &self.pin, state.last_login, self.command)
+            .map_err(|fault| state.record_start_failure(&fault))?;
+
+        // The PIN was accepted, so the doubts about it are cleared.
+        state.last_login = LastLogin::Answered;
+        state.is_pin_withheld = false;
+        Ok(state.signer.insert(Arc::new(signer)).clone())
     }
 
     fn lock_state(&self) -> MutexGuard<'_, SignerState> {
@@ -219,26 +220,28 @@ impl SignerState {
                 self.is_pin_refused = true;
                 return KeyStoreError::PinRefused;
             }
-            // The second unanswered login in a row. Each may count towards locking the token, so wait much longer.
-            SignerStartError::LostWithPin if self.last_login == LastLogin::Unanswered => {
-                tracing::error!(
-                    pause_s = LOGIN_PAUSE.as_secs(),
-                    "the token does not respond to logins; pausing login attempts"
-                );
-                self.backoff.pause_for(Instant::now(), LOGIN_PAUSE)
-            }
-
-            // The first unanswered login: remember it, and take the usual short pause.
-            SignerStartError::LostWithPin => {
-                self.last_login = LastLogin::Unanswered;
-                self.backoff.start_pause(Instant::now())
-            }
+            SignerStartError::LostWithPin => self.record_unanswered_login_and_pause(),
 
             // Nothing suggests that a try of the PIN was used up.
             _ => self.backoff.start_pause(Instant::now()),
         };
 
         self.unavailable_error(retry_after)
+    }
+
+    /// Pauses after a login that got no response, and returns the length of the pause.
+    fn record_unanswered_login_and_pause(&mut self) -> Duration {
+        if self.last_login == LastLogin::Answered {
+            self.last_login = LastLogin::Unanswered;
+            return self.backoff.start_pause(Instant::now());
+        }
+
+        // The second in a row. Each may count towards locking the token, so wait much longer.
+        tracing::error!(
+            pause_s = LOGIN_PAUSE.as_secs(),
+            "the token does not respond to logins; pausing login attempts"
+        );
+        self.backoff.pause_for(Instant::now(), LOGIN_PAUSE)
     }
 
     fn unavailable_error(&self, retry_after: Duration) -> KeyStoreError {

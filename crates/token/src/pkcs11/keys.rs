@@ -232,18 +232,21 @@ fn load_key(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
             check_logged_in(session)?;
             return Err(AttemptError::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
         }
-        ([handle], []) => match read_public_key(call, name)? {
-            TokenPublicKey::P384(point) if is_for_ecdh(session, name, *handle)? => {
-                (*handle, TokenPublicKey::Ecdh(point))
-            }
-            public => (*handle, public),
-        },
+        ([handle], []) => (*handle, classify_private_key(call, name, *handle)?),
         ([], [handle]) => (*handle, classify_secret_key(session, name, *handle)?),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
 
     reject_extractable_key(session, name, handle)?;
     Ok(TokenKey { handle, public })
+}
+
+/// Reads the public half of a private key, which also tells whether the key signs or wraps.
+fn classify_private_key(call: &TokenCall<'_>, name: &KeyName, handle: ObjectHandle) -> AttemptResult<TokenPublicKey> {
+    match read_public_key(call, name)? {
+        TokenPublicKey::P384(point) if is_for_ecdh(call.session, name, handle)? => Ok(TokenPublicKey::Ecdh(point)),
+        public => Ok(public),
+    }
 }
 
 /// Whether a P-384 key wraps, and therefore never signs. Some cards allow both uses for every key, so the name decides first.

@@ -83,9 +83,23 @@ impl Login {
         // We need a new login. First clean up what is left of the previous one.
         tracker.close_stale_session(module);
 
-        // A token logs us out when our last session closes. We therefore log in on a session that stays open and
-        // idle, the anchor. `record_outcome` remembers a refused PIN for the check above.
         let slot = find_token_slot(module, &self.selector)?;
+        let anchor = self.open_logged_in_session(module, slot, &mut tracker)?;
+
+        tracker.logins += 1;
+        let epoch = LoginEpoch { generation: module.generation(), login: tracker.logins };
+        tracker.state = LoginState::In { epoch, slot, anchor };
+        Ok((slot, epoch))
+    }
+
+    /// Logs in on a session that stays open and idle, because a token logs us out when our last session closes. A
+    /// refused PIN is recorded in `tracker`.
+    fn open_logged_in_session(
+        &self,
+        module: &ModuleGuard<'_>,
+        slot: Slot,
+        tracker: &mut LoginTracker,
+    ) -> AttemptResult<Session> {
         let anchor = module.pkcs11().open_rw_session_no_drop(slot)?;
         let login = self.log_in(module, slot, &anchor).and_then(|outcome| tracker.record_outcome(outcome));
         if let Err(fault) = login {
@@ -93,11 +107,7 @@ impl Login {
             let _ = anchor.close();
             return Err(fault);
         }
-
-        tracker.logins += 1;
-        let epoch = LoginEpoch { generation: module.generation(), login: tracker.logins };
-        tracker.state = LoginState::In { epoch, slot, anchor };
-        Ok((slot, epoch))
+        Ok(anchor)
     }
 
     /// Makes the next [`Login::ensure_logged_in`] log in again, unless that happened since `seen`.

@@ -1,7 +1,7 @@
 //! A PKCS#11 library as the process sees it: loaded once, initialised once, re-initialised by one thread alone.
 
 use std::collections::BTreeMap;
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::path::{Path, PathBuf};
 use std::ptr::NonNull;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -62,15 +62,20 @@ impl Module {
         }
 
         // First use. We still hold the lock, so no other thread loads it at the same time.
-        let pkcs11 = Pkcs11::new(&path).map_err(|_| module_error("not a PKCS#11 module"))?;
-        // Leaked, because the module may keep the pointer.
-        let parameters = parameters.map(|text| &*Box::leak(text.into_boxed_c_str()));
-        initialise(&pkcs11, parameters).map_err(|error| module_error(explain_init_failure(&error, parameters)))?;
-
-        // The generation counts initialisations, so that sessions from an earlier one can be recognised as stale.
-        let module = Arc::new(Self { pkcs11, parameters, generation: RwLock::new(1) });
+        let module = Arc::new(Self::open_and_initialise(&path, parameters).map_err(module_error)?);
         loaded.insert(path, Arc::clone(&module));
         Ok(module)
+    }
+
+    /// Loads the shared library and initialises it. The error says why that failed.
+    fn open_and_initialise(path: &Path, parameters: Option<CString>) -> Result<Self, &'static str> {
+        let pkcs11 = Pkcs11::new(path).map_err(|_| "not a PKCS#11 module")?;
+        // Leaked, because the module may keep the pointer.
+        let parameters = parameters.map(|text| &*Box::leak(text.into_boxed_c_str()));
+        initialise(&pkcs11, parameters).map_err(|error| explain_init_failure(&error, parameters))?;
+
+        // The generation counts initialisations, so that sessions from an earlier one can be recognised as stale.
+        Ok(Self { pkcs11, parameters, generation: RwLock::new(1) })
     }
 
     pub(crate) fn lock_shared(&self) -> ModuleGuard<'_> {

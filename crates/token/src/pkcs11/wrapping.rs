@@ -160,14 +160,7 @@ impl<'a> WrappingKey<'a> {
     /// Encrypts with the token's AES-GCM, and refuses the result if the token should have chosen a nonce and did not.
     fn encrypt_on_token(&self, nonce_mode: GcmNonce, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
         if nonce_mode == GcmNonce::Appended {
-            let output = self.encrypt_gcm(&mut [], context, secret)?;
-            // A token that appends nothing has encrypted with an empty nonce, the same for every secret.
-            return match output.split_at_checked(secret.len() + TAG_BYTES) {
-                Some((ciphertext, nonce)) if nonce.len() == LONG_NONCE_BYTES && nonce != [0; LONG_NONCE_BYTES] => {
-                    Ok([&[LONG_NONCE_FORMAT], nonce, ciphertext].concat())
-                }
-                _ => Err(faulty_token_error(self.name, "nonce")),
-            };
+            return self.encrypt_with_appended_nonce(context, secret);
         }
 
         // Zeros, because tokens that choose the nonce refuse a buffer with anything else in it.
@@ -179,6 +172,19 @@ impl<'a> WrappingKey<'a> {
             return Err(faulty_token_error(self.name, "nonce"));
         }
         Ok(WrappedParts { nonce, ciphertext: &ciphertext }.to_bytes())
+    }
+
+    /// Encrypts on a token that chooses the nonce and appends it to the ciphertext.
+    fn encrypt_with_appended_nonce(&self, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
+        let output = self.encrypt_gcm(&mut [], context, secret)?;
+
+        // A token that appends nothing has encrypted with an empty nonce, the same for every secret.
+        match output.split_at_checked(secret.len() + TAG_BYTES) {
+            Some((ciphertext, nonce)) if nonce.len() == LONG_NONCE_BYTES && nonce != [0; LONG_NONCE_BYTES] => {
+                Ok([&[LONG_NONCE_FORMAT], nonce, ciphertext].concat())
+            }
+            _ => Err(faulty_token_error(self.name, "nonce")),
+        }
     }
 
     fn encrypt_gcm(&self, nonce: &mut [u8], context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Error> {

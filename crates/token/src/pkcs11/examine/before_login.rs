@@ -41,19 +41,23 @@ pub(super) fn run_checks(
         Err(error) => checks.push(failed_call_to_check("token", "C_GetTokenInfo", slot, &error)),
     }
 
-    // Mechanisms are the algorithms that the token offers. We look for classical signatures (P-384), encryption of
-    // secrets (wrapping), and post-quantum signatures (ML-DSA).
-    match guard.pkcs11().get_mechanism_list(slot) {
-        Ok(mechanisms) => checks.extend([
-            check_p384_support(guard, slot, &mechanisms)
-                .unwrap_or_else(|error| failed_call_to_check("p-384", "C_GetMechanismInfo", slot, &error)),
-            check_wrapping_support(&mechanisms, profile),
-            check_ml_dsa_support(TokenCapabilities::detect(guard, slot, profile)?),
-        ]),
-        Err(error) => checks.push(failed_call_to_check("mechanisms", "C_GetMechanismList", slot, &error)),
-    }
-
+    checks.extend(check_mechanisms(guard, slot, profile)?);
     Ok(checks)
+}
+
+/// Checks the algorithms that the token offers for classical signatures (P-384), encryption of secrets (wrapping),
+/// and post-quantum signatures (ML-DSA).
+fn check_mechanisms(guard: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
+    let mechanisms = match guard.pkcs11().get_mechanism_list(slot) {
+        Ok(mechanisms) => mechanisms,
+        Err(error) => return Ok(vec![failed_call_to_check("mechanisms", "C_GetMechanismList", slot, &error)]),
+    };
+
+    let p384 = check_p384_support(guard, slot, &mechanisms)
+        .unwrap_or_else(|error| failed_call_to_check("p-384", "C_GetMechanismInfo", slot, &error));
+    let wrapping = check_wrapping_support(&mechanisms, profile);
+    let ml_dsa = check_ml_dsa_support(TokenCapabilities::detect(guard, slot, profile)?);
+    Ok(vec![p384, wrapping, ml_dsa])
 }
 
 fn failed_call_to_check(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {

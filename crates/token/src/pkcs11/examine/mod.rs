@@ -78,24 +78,38 @@ fn find_unreadable_token(entered: &ModuleGuard<'_>) -> Option<Slot> {
 
 /// Selects a default token: the only initialised one, or else the first empty one.
 fn select_default_token(module: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
-    let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
-    for slot in module.pkcs11().get_slots_with_token()? {
-        tokens.extend(module.pkcs11().get_token_info(slot).ok().map(|token| (slot, token)));
-    }
-
+    let tokens = list_readable_tokens(module)?;
     let initialised: Vec<_> = tokens.iter().filter(|(_, token)| token.token_initialized()).collect();
-    match (initialised.as_slice(), tokens.first()) {
+
+    match initialised.as_slice() {
+        [] => select_uninitialised_token(module, &tokens),
         // Some modules give a token another slot with every start.
-        ([(_, token)], _) if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
-        ([(slot, _)], _) | ([], Some((slot, _))) => Ok(TokenSelector::Slot(slot.id())),
-        ([], None) => match find_unreadable_token(module) {
-            Some(slot) => Ok(TokenSelector::Slot(slot.id())),
-            None => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
-        },
-        (several, _) => {
+        [(_, token)] if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
+        [(slot, _)] => Ok(TokenSelector::Slot(slot.id())),
+        several => {
             let labels: Vec<_> = several.iter().map(|(_, token)| format!("`{}`", token.label())).collect();
             let selector = format!("this module; choose one of {}", labels.join(", "));
             Err(AttemptError::Final(KeyStoreError::AmbiguousToken { selector }))
         }
+    }
+}
+
+/// Lists the tokens whose description can be read, each with its slot.
+fn list_readable_tokens(module: &ModuleGuard<'_>) -> AttemptResult<Vec<(Slot, TokenInfo)>> {
+    let mut tokens = Vec::new();
+    for slot in module.pkcs11().get_slots_with_token()? {
+        if let Ok(token) = module.pkcs11().get_token_info(slot) {
+            tokens.push((slot, token));
+        }
+    }
+    Ok(tokens)
+}
+
+/// Selects the first of the `empty` tokens, or else one that cannot be read.
+fn select_uninitialised_token(module: &ModuleGuard<'_>, empty: &[(Slot, TokenInfo)]) -> AttemptResult<TokenSelector> {
+    let first_empty = empty.first().map(|(slot, _)| *slot);
+    match first_empty.or_else(|| find_unreadable_token(module)) {
+        Some(slot) => Ok(TokenSelector::Slot(slot.id())),
+        None => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
     }
 }
