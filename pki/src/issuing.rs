@@ -93,16 +93,8 @@ impl IssuingAuthority {
         }
         let entry = require_active_hub(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;
 
-        // Check our own authority: our root must be the one that the roster names, and our chain must still be
-        // valid.
         let now = clock::now();
-        if <[u8; 32]>::from(Sha256::digest(encode_der(&self.root)?)) != roster.body().root_certificate {
-            return Err(PkiError::WrongAuthority("root certificate of the roster"));
-        }
-        if not_after(&self.root) < now {
-            return Err(PkiError::RootExpired);
-        }
-        check_issued(&self.certificate, &self.root, now)?;
+        self.check_ca_certificates(&roster.body().root_certificate, now)?;
 
         // Refuse a roster older than one that we have used before, since it could still list an expelled hub.
         rollback::check_no_rollback(&self.holder, chain)?;
@@ -115,6 +107,17 @@ impl IssuingAuthority {
         // Record the certificate before handing it out, so that it can be found and revoked.
         self.record_issued_certificate(hub, &leaf)?;
         self.build_chain(&parse(&leaf)?)
+    }
+
+    /// Checks that our root has the digest that the roster names, and that both CA certificates are valid at `now`.
+    fn check_ca_certificates(&self, root_digest: &[u8; 32], now: UnixSeconds) -> Result<()> {
+        if <[u8; 32]>::from(Sha256::digest(encode_der(&self.root)?)) != *root_digest {
+            return Err(PkiError::WrongAuthority("root certificate of the roster"));
+        }
+        if not_after(&self.root) < now {
+            return Err(PkiError::RootExpired);
+        }
+        Ok(check_issued(&self.certificate, &self.root, now)?)
     }
 
     /// A warning if the issuing CA's certificate expires within a year, since every hub's chain depends on it.

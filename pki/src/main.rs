@@ -65,7 +65,7 @@ fn main() -> ExitCode {
     let filter = tracing_subscriber::EnvFilter::new("info,cryptoki=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
 
-    let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh_roster(&matches));
+    let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh_roster_if_used(&matches));
     match refreshed.and_then(|()| dispatch_command(&cli.command, workdir.as_ref())) {
         Ok(report) => report.print(cli.json),
         Err(error) => {

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::error::{INTEGRITY, Result, TOKEN};
 
-/// The kind of a document and its description; `None` if the bytes are no such document.
+/// The kind of a document and its description; `None` if the bytes are not such a document.
 pub(crate) type InspectResult = Result<Option<(&'static str, Vec<String>)>>;
 
 /// The first 16 hex digits of a digest, for people to compare.

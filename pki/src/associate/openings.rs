@@ -127,14 +127,9 @@ impl AuditBundleDirectory {
     /// Decrypts a log's backups. Each backup is itself logged; if a later backup has a fuller record of that leaf, it is used.
     fn decrypt_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups> {
         let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, unreadable: 0 };
-        let prefix = LogPaths(*log).backup(LeafIndex(0));
-        let prefix = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-
-        for file in self.manifest.files.iter().filter(|file| file.path.starts_with(prefix)) {
-            let number = file.path.rsplit('/').next().and_then(|name| name.parse().ok());
-            let Some(index) = number.map(LeafIndex) else { continue };
+        for (index, path) in self.list_backup_files(log) {
             let Some(leaf) = self.read_leaf(log, index)? else { continue };
-            match self.decrypt_backup(log, index, &leaf, &self.read_verified_file(&file.path)?, pair) {
+            match self.decrypt_backup(log, index, &leaf, &self.read_verified_file(path)?, pair) {
                 Some((slot, backup)) => {
                     opened.backups += 1;
                     opened.leaves.entry(index.0).or_insert(slot);
@@ -144,6 +139,20 @@ impl AuditBundleDirectory {
             }
         }
         Ok(opened)
+    }
+
+    /// Lists the paths of a log's backups, each with the index of the leaf that records it, which is its file name.
+    fn list_backup_files(&self, log: &LogId) -> Vec<(LeafIndex, &str)> {
+        let first_path = LogPaths(*log).backup(LeafIndex(0));
+        let folder = first_path.rsplit_once('/').map_or("", |(folder, _)| folder);
+
+        let mut backups = Vec::new();
+        for file in self.manifest.files.iter().filter(|file| file.path.starts_with(folder)) {
+            if let Some(index) = file.path.rsplit('/').next().and_then(|name| name.parse().ok()) {
+                backups.push((LeafIndex(index), file.path.as_str()));
+            }
+        }
+        backups
     }
 
     fn decrypt_backup(

@@ -10,7 +10,7 @@ use cresset_token::KeyName;
 use super::ID_FILE;
 use super::folder::{CeremonyDirectory, CeremonyRound};
 use super::plan::{ISSUING, ROOT};
-use super::rounds::CeremonyDraft;
+use super::rounds::{CeremonyDraft, CeremonyKeys};
 use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner};
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::error::{CeremonyError, Result};
@@ -41,26 +41,26 @@ pub(super) fn create_issuing_key(folder: &CeremonyDirectory, holder: &Keyholder)
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
 pub(super) fn create_root_and_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let founding_keys = folder.load_keys()?;
-    let make_step = || {
-        let now = clock::now();
-        let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
-        let root = sign_root_certificate(&key, &founding_keys.plan.name, now)?;
-        let issuing = sign_issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
-
-        let body = founding_keys.build_roster_body(&root, random_bytes()?, now);
-        check_body(&body)?;
-        let act = CeremonyAction::Draft {
-            root: CertificateDer(root),
-            issuing: CertificateDer(issuing),
-            body: founding_keys.encode(&body)?,
-        };
-
-        let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(founding_keys.head, ROOT, act))?;
-        CeremonyDraft::verify_draft_round(&founding_keys, &step)?;
-        Ok(step)
-    };
-
+    let make_step = || create_draft_step(&founding_keys, holder);
     folder.create_step_if_missing(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
+}
+
+/// Creates the root key, both CA certificates and roster version 0, and signs them as the root's step.
+fn create_draft_step(founding_keys: &CeremonyKeys, holder: &Keyholder) -> Result<SignedCeremonyStep> {
+    let now = clock::now();
+    let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
+    let root = sign_root_certificate(&key, &founding_keys.plan.name, now)?;
+    let issuing = sign_issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
+
+    let roster = founding_keys.build_roster_body(&root, random_bytes()?, now);
+    check_body(&roster)?;
+    let body = founding_keys.encode(&roster)?;
+    let act = CeremonyAction::Draft { root: CertificateDer(root), issuing: CertificateDer(issuing), body };
+
+    // Verify the step as the officers will, so that an invalid one is never written.
+    let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(founding_keys.head, ROOT, act))?;
+    CeremonyDraft::verify_draft_round(founding_keys, &step)?;
+    Ok(step)
 }
 
 /// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is

@@ -106,7 +106,7 @@ impl IssuingService {
         chain: &RosterChain,
         request: &[u8],
     ) -> Result<(CertificateApplicant, [Vec<u8>; 3])> {
-        // Parse only to insist on a renewal request. `read` below would also take an application to join,
+        // Parse only to insist on a renewal request. The check below would also take an application to join,
         // which is not signed by the authentication key that the roster lists now.
         RenewalRequest::from_bytes(request)?;
 

@@ -84,10 +84,7 @@ pub(super) fn exchange_with_hub(
         request.known_rosters.extend(chain.iter().map(|roster| roster.digest()));
     }
 
-    // Accumulated over all responses. `at_hub` tracks what the hub has, or has been sent.
-    let mut refusals = BTreeSet::new();
-    let mut is_isolated = true;
-    let mut at_hub = ProposalMessage::default();
+    let mut progress = ExchangeProgress::new();
 
     // The number of rounds is limited, so that a faulty hub cannot keep us here for ever.
     for _ in 0..MESSAGES_MAX {
@@ -97,35 +94,56 @@ pub(super) fn exchange_with_hub(
         let is_roster_new = extend_chain(&mut chain, consortium, &response.rosters)
             .map_err(|error| hub_error(format!("its roster is refused: {error}")))?;
 
-        let report = response.report.unwrap_or_default();
-        // A roster with new keys for the hub restarts its sessions, so one report of isolation proves nothing.
-        is_isolated &= report.is_isolated;
-        refusals.extend(report.refusals.iter().take(REFUSALS_SHOWN_MAX).cloned());
-
         // Next, send only what the hub still lacks.
-        at_hub.known_parts.extend(response.known_parts);
-        at_hub.known_rosters.extend(response.known_rosters);
-        mark_as_sent(&mut at_hub, &request);
+        progress.record_round(&request, &response);
         let offered_parts = outgoing.parts().map(|part| (PartDigest::of(part), part));
-        request = ProposalMessage::reply_to(&at_hub, offered_parts, chain.as_ref());
+        request = ProposalMessage::reply_to(&progress.at_hub, offered_parts, chain.as_ref());
 
         // We are done when we have learnt no new roster and have nothing left to send.
         if !is_roster_new && request.parts.is_empty() && request.rosters.is_empty() {
             // Each response repeats the open parts, so the last one has them all.
             let parts: Packet = response.parts.into_iter().collect();
             let chain = chain.ok_or_else(|| hub_error("it sent no roster".to_owned()))?;
-            let packet = selection::build_received_packet(&parts, &chain);
-            return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), is_isolated }));
+            return Ok((selection::build_received_packet(&parts, &chain), progress.into_report()));
         }
     }
 
     Err(hub_error(format!("it has not finished after {MESSAGES_MAX} messages")))
 }
 
-/// Counts what was just sent as known to the hub, so that nothing that it refuses is sent twice.
-fn mark_as_sent(at_hub: &mut ProposalMessage, request: &ProposalMessage) {
-    at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
-    at_hub.known_rosters.extend(request.rosters.iter().map(|roster| roster_digest(&roster.body)));
+/// What all responses of one hub have shown so far.
+struct ExchangeProgress {
+    /// What the hub has, or has been sent.
+    at_hub: ProposalMessage,
+    refusals: BTreeSet<String>,
+    /// Whether every response said that the hub is connected to no other.
+    is_isolated: bool,
+}
+
+impl ExchangeProgress {
+    fn new() -> Self {
+        Self { at_hub: ProposalMessage::default(), refusals: BTreeSet::new(), is_isolated: true }
+    }
+
+    /// Records what the hub reports and knows after one request and its response.
+    fn record_round(&mut self, request: &ProposalMessage, response: &ProposalMessage) {
+        let empty_report = HubReport::default();
+        let report = response.report.as_ref().unwrap_or(&empty_report);
+        // A roster with new keys for the hub restarts its sessions, so one report of isolation proves nothing.
+        self.is_isolated &= report.is_isolated;
+        self.refusals.extend(report.refusals.iter().take(REFUSALS_SHOWN_MAX).cloned());
+
+        self.at_hub.known_parts.extend(&response.known_parts);
+        self.at_hub.known_rosters.extend(&response.known_rosters);
+
+        // What was just sent counts as known, so that nothing that the hub refuses is sent twice.
+        self.at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
+        self.at_hub.known_rosters.extend(request.rosters.iter().map(|roster| roster_digest(&roster.body)));
+    }
+
+    fn into_report(self) -> HubReport {
+        HubReport { refusals: self.refusals.into_iter().collect(), is_isolated: self.is_isolated }
+    }
 }
 
 /// Verifies rosters from the confirmed consortium id on. Returns whether the chain grew.

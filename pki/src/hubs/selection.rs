@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_crypto::Verifier;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
-use cresset_protocol::ids::RosterVersion;
+use cresset_protocol::ids::{PolicyDigest, RosterVersion};
 use cresset_protocol::limits::{HUBS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
 use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
@@ -29,8 +29,7 @@ pub(super) fn select_carried_parts(packet: &Packet, chain: &RosterChain) -> Pack
     let approved = find_approved_requests(packet, &roster);
     let next_version = RosterVersion(chain.current().version().0.saturating_add(1));
     let signed = find_signed_proposals(packet, &roster, next_version);
-    let proposed = signed.iter().filter_map(|body| codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX).ok()?.policy);
-    let policies: BTreeSet<_> = proposed.chain(roster.body().policy).collect();
+    let policies = list_policy_digests(&signed, &roster);
 
     let is_carried = |part: &&PacketPart| match part.kind {
         PartKind::JOIN_REQUEST => Applicant::parse_and_check(&part.bytes, &consortium)
@@ -42,6 +41,12 @@ pub(super) fn select_carried_parts(packet: &Packet, chain: &RosterChain) -> Pack
         kind => CARRIED_KINDS.contains(&kind),
     };
     packet.parts().filter(is_carried).cloned().collect()
+}
+
+/// The digests of the policy bundles that the roster, or one of the encoded `proposals`, names.
+fn list_policy_digests(proposals: &[&[u8]], roster: &VerifiedRoster) -> BTreeSet<PolicyDigest> {
+    let bodies = proposals.iter().filter_map(|bytes| codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).ok());
+    bodies.filter_map(|body| body.policy).chain(roster.body().policy).collect()
 }
 
 /// The digests of the requests to join for which the packet has an officer's valid approval.

@@ -2,6 +2,7 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::approval::{Approval, ApprovalVerdict};
 use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate};
@@ -73,28 +74,11 @@ fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String
     let now = clock::now();
     let version = roster.version();
 
-    // Requests that a hub signs: to renew its keys or certificate, or to start a new log.
-    if let Ok(request) = RenewalRequest::from_bytes(bytes) {
-        let body = request.authenticate(&roster, now, &Verifier)?;
-        return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
+    if let Some(verdict) = verify_hub_request(bytes, &roster, now)? {
+        return Ok(Some(verdict));
     }
-    if let Ok(request) = SuccessionRequest::from_bytes(bytes) {
-        request.check(&roster, now, &Verifier)?;
-        return Ok(Some(format!("signed with the authentication key that version {version} lists")));
-    }
-
-    // Statements that an officer signs: suspending a hub, or voting on an applicant. The outer wrapper alone
-    // does not identify a suspension, so its body must parse too.
-    if let Ok(suspension) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX)
-        && codec::decode::<SuspensionBody>(&suspension.body, STATEMENT_BYTES_MAX).is_ok()
-    {
-        let role = suspension.verify(chain, now, &Verifier)?.body().role.clone();
-        return Ok(Some(format!("signed by the officer `{role}`")));
-    }
-    if let Ok(approval) = Approval::from_bytes(bytes) {
-        let body = approval.verify(&roster, now, &Verifier)?;
-        let word = if body.verdict == ApprovalVerdict::Approve { "approval" } else { "rejection" };
-        return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
+    if let Some(verdict) = verify_officer_statement(bytes, chain, now)? {
+        return Ok(Some(verdict));
     }
 
     // The file that gives a new hub its certificate: say whom it is for.
@@ -108,6 +92,37 @@ fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String
         return Ok(Some(format!("may follow version {version}, once a quorum has signed it")));
     }
 
+    Ok(None)
+}
+
+/// Verifies a hub's request to renew its keys or certificate, or to start a new log. `None` for any other file.
+fn verify_hub_request(bytes: &[u8], roster: &VerifiedRoster, now: UnixSeconds) -> Result<Option<String>> {
+    let version = roster.version();
+    if let Ok(request) = RenewalRequest::from_bytes(bytes) {
+        let body = request.authenticate(roster, now, &Verifier)?;
+        return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
+    }
+    if let Ok(request) = SuccessionRequest::from_bytes(bytes) {
+        request.check(roster, now, &Verifier)?;
+        return Ok(Some(format!("signed with the authentication key that version {version} lists")));
+    }
+    Ok(None)
+}
+
+/// Verifies an officer's suspension of a hub, or vote on an applicant. `None` for any other file.
+fn verify_officer_statement(bytes: &[u8], chain: &RosterChain, now: UnixSeconds) -> Result<Option<String>> {
+    // The outer wrapper alone does not identify a suspension, so its body must parse too.
+    if let Ok(suspension) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX)
+        && codec::decode::<SuspensionBody>(&suspension.body, STATEMENT_BYTES_MAX).is_ok()
+    {
+        let role = suspension.verify(chain, now, &Verifier)?.body().role.clone();
+        return Ok(Some(format!("signed by the officer `{role}`")));
+    }
+    if let Ok(approval) = Approval::from_bytes(bytes) {
+        let body = approval.verify(&chain.current(), now, &Verifier)?;
+        let word = if body.verdict == ApprovalVerdict::Approve { "approval" } else { "rejection" };
+        return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
+    }
     Ok(None)
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_protocol::codec;
+use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
 use serde_json::json;
 
@@ -65,15 +66,7 @@ pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<Command
             Ok(report_step("Offer of", &new, &arguments.out, next))
         }
         RootCommand::HandOver { offer, yes, .. } => {
-            // The holder of the old root reads the offer, and checks it against the present certificates.
-            let Some(new) = review::parse_offer(&files::read(offer, review::FILE_BYTES_MAX)?) else {
-                return Err(PkiError::bad_value("offer from `cresset-pki root offer`", offer.display()));
-            };
-            review::check_offer(&chain, &old, &new)?;
-
-            // Anybody can make a valid offer, so the holder must compare its keys with the sender, by telephone say.
-            eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
-            consent::require_confirmation(handover::QUESTION, *yes)?;
+            let new = read_and_confirm_offer(offer, &chain, &old, *yes)?;
             let signed = handover::sign(&holder, &chain, old, new.clone())?;
             files::write(&arguments.out, &codec::encode(&signed))?;
 
@@ -81,6 +74,24 @@ pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<Command
             Ok(report_step("Handover to", &new, &arguments.out, next))
         }
     }
+}
+
+/// Reads the offer of a new root, checks it against the `old` certificates, and has the old root's holder confirm it.
+fn read_and_confirm_offer(
+    path: &Path,
+    chain: &RosterChain,
+    old: &CaCertificates,
+    skip_question: bool,
+) -> Result<CaCertificates> {
+    let Some(new) = review::parse_offer(&files::read(path, review::FILE_BYTES_MAX)?) else {
+        return Err(PkiError::bad_value("offer from `cresset-pki root offer`", path.display()));
+    };
+    review::check_offer(chain, old, &new)?;
+
+    // Anybody can make a valid offer, so the holder must compare its keys with the sender, by telephone say.
+    eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
+    consent::require_confirmation(handover::QUESTION, skip_question)?;
+    Ok(new)
 }
 
 fn report_step(title: &str, new: &CaCertificates, out: &Path, next: &str) -> CommandReport {

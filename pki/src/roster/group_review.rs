@@ -50,7 +50,6 @@ pub(super) fn decrypt_changed_groups(
     role: &str,
     pair: &EncryptionKeyPair,
 ) -> Result<Vec<GroupChangeReview>> {
-    let consortium = prev.consortium();
     let recipient = StanzaRecipient::Officer(role.to_owned());
 
     // An officer whose key is being replaced counts as leaving.
@@ -61,13 +60,8 @@ pub(super) fn decrypt_changed_groups(
     let mut reviews = Vec::new();
     for entry in body.groups.iter().filter(|entry| is_changed(prev.body(), entry)) {
         let content = if stays_in_office {
-            let document = open_group_document(body, &consortium, entry, &recipient, pair)?
-                .ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
-
-            // Members must store their keys as the group requires. The old version is decrypted for comparison.
-            document.check_members(body).map_err(GroupError::from)?;
-            let before = describe_previous(prev, entry, &recipient, pair);
-            GroupChangeContent::Open { now: GroupDescription::from_document(body, &document), before }
+            let now = decrypt_and_check_group(prev, body, entry, role, pair)?;
+            GroupChangeContent::Open { now, before: describe_previous(prev, entry, &recipient, pair) }
         } else {
             GroupChangeContent::Closed
         };
@@ -77,6 +71,22 @@ pub(super) fn decrypt_changed_groups(
     // Removed groups are not in the proposal, so the loop did not see them.
     reviews.extend(review_dissolved_groups(prev, body, &recipient, pair));
     Ok(reviews)
+}
+
+/// Decrypts a group of the proposed `body` as the officer `role`, and checks that its members keep their keys as the
+/// group requires.
+fn decrypt_and_check_group(
+    prev: &VerifiedRoster,
+    body: &RosterBody,
+    entry: &GroupEntry,
+    role: &str,
+    pair: &EncryptionKeyPair,
+) -> Result<GroupDescription> {
+    let recipient = StanzaRecipient::Officer(role.to_owned());
+    let document = open_group_document(body, &prev.consortium(), entry, &recipient, pair)?
+        .ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
+    document.check_members(body).map_err(GroupError::from)?;
+    Ok(GroupDescription::from_document(body, &document))
 }
 
 /// Describes the groups that `prev` has and `body` drops.

@@ -145,12 +145,7 @@ fn change_names_and_members(
         rename(documents, text)?;
     }
 
-    // A hub that has left or was removed drops out of every group.
-    let member_hubs: BTreeSet<HubId> =
-        body.hubs.iter().filter(|hub| hub.status.in_standing()).map(|hub| hub.id).collect();
-    for document in documents.values_mut() {
-        document.members.retain(|id| member_hubs.contains(id));
-    }
+    remove_former_hubs(body, documents);
 
     // A new group can be given a UUID, to match a group in MISP. Creating the group takes its UUID out of this map.
     let mut requested_ids = parse_requested_ids(chain, &changes.group_uuid)?;
@@ -163,6 +158,15 @@ fn change_names_and_members(
         return Err(PkiError::GroupNotNew(name.to_owned()));
     }
     Ok(())
+}
+
+/// Drops each hub that has left or was removed from every group.
+fn remove_former_hubs(body: &RosterBody, documents: &mut GroupDocuments) {
+    let member_hubs: BTreeSet<HubId> =
+        body.hubs.iter().filter(|hub| hub.status.in_standing()).map(|hub| hub.id).collect();
+    for document in documents.values_mut() {
+        document.members.retain(|id| member_hubs.contains(id));
+    }
 }
 
 fn decrypt_groups(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {

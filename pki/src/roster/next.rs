@@ -281,16 +281,11 @@ fn key_period_end(issued: UnixSeconds, last_signed: UnixSeconds) -> Result<UnixS
 /// Applies hubs' key renewals. Signing the roster is their only approval.
 fn apply_key_renewals(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     let prev = chain.effective();
-    let ahead = u64::try_from(arguments.changeover.as_secs()).ok().filter(|ahead| *ahead > 0);
-    let bad = || PkiError::bad_value("changeover delay (must be positive)", arguments.changeover);
-    let changeover = UnixSeconds(body.issued.0.saturating_add(ahead.ok_or_else(bad)?));
+    let changeover = compute_changeover_time(body.issued, arguments.changeover)?;
 
     for path in &arguments.renewal {
-        let request = RenewalRequest::from_bytes(&files::read_expected_kind(
-            path,
-            ENROLMENT_BYTES_MAX,
-            &[FileKind::RenewalRequest],
-        )?)?;
+        let bytes = files::read_expected_kind(path, ENROLMENT_BYTES_MAX, &[FileKind::RenewalRequest])?;
+        let request = RenewalRequest::from_bytes(&bytes)?;
         let checked = request.check(&prev, body.issued, &Verifier)?;
         if checked.ends_newer_key(chain) {
             return Err(RenewalError::Overtaken.into());
@@ -299,6 +294,14 @@ fn apply_key_renewals(chain: &RosterChain, body: &mut RosterBody, arguments: &Ne
         body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, changeover));
     }
     Ok(())
+}
+
+/// Returns when new log keys take over. The `delay` must be at least a second.
+fn compute_changeover_time(issued: UnixSeconds, delay: jiff::SignedDuration) -> Result<UnixSeconds> {
+    match u64::try_from(delay.as_secs()) {
+        Ok(seconds) if seconds > 0 => Ok(UnixSeconds(issued.0.saturating_add(seconds))),
+        _ => Err(PkiError::bad_value("changeover delay (must be positive)", delay)),
+    }
 }
 
 fn set_status(body: &mut RosterBody, hubs: &[String], status: HubStatus) -> Result<()> {

@@ -82,16 +82,8 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
     consent::require_confirmation("Sign this version?", arguments.yes)?;
 
     // Signing is recorded in a journal, which refuses a second, different roster of the same version.
-    let signature =
-        match officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest) {
-            Ok(signature) => signature,
-            // The usual advice is to make the next version instead. That does not work in a rescue (the emergency
-            // replacement of the officers), so report an error with other advice.
-            Err(PkiError::SecondDigest { version, signed }) if arguments.rescue => {
-                return Err(PkiError::SignedBeforeRescue { version, signed });
-            }
-            Err(error) => return Err(error),
-        };
+    let signature = officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest)
+        .map_err(|error| if arguments.rescue { adapt_error_to_rescue(error) } else { error })?;
 
     // By default, write next to the proposal, with the officer's role in the name so that the files do not collide.
     let out = match &arguments.out {
@@ -107,6 +99,15 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
         "groups": groups.iter().map(GroupChangeReview::to_json).collect::<Vec<_>>(), "file": out,
     });
     Ok(CommandReport::new(vec![line, format!("  written to {}", out.display())], json))
+}
+
+/// An officer who has signed another roster is usually advised to make the next version. That does not work in a
+/// rescue (the emergency replacement of the officers), so this gives an error with other advice.
+fn adapt_error_to_rescue(error: PkiError) -> PkiError {
+    match error {
+        PkiError::SecondDigest { version, signed } => PkiError::SignedBeforeRescue { version, signed },
+        other => other,
+    }
 }
 
 /// Shows on stderr what is about to be signed.

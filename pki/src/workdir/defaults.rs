@@ -24,12 +24,12 @@ impl Workdir {
     }
 
     /// Updates the saved roster if the command is about to use it.
-    pub(crate) fn refresh_roster(&self, matches: &ArgMatches) -> Result<()> {
+    pub(crate) fn refresh_roster_if_used(&self, matches: &ArgMatches) -> Result<()> {
         if let Some((name, inner)) = matches.subcommand() {
             if name == "next" && inner.value_source("roster") == Some(ValueSource::DefaultValue) {
                 online::fetch_roster(self)?;
             }
-            return self.refresh_roster(inner);
+            return self.refresh_roster_if_used(inner);
         }
         let has_roster = matches.try_contains_id("roster").unwrap_or(false);
         if has_roster

@@ -2,6 +2,7 @@
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::membership::VerifiedRoster;
 use x509_cert::Certificate;
 
 use super::Workdir;
@@ -78,14 +79,8 @@ pub(super) fn collect_warnings(workdir: &Workdir, state: &ConsortiumState) -> Ve
     let mut warnings: Vec<_> =
         collect_deadlines(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
 
-    // A hub's first certificate is no older than its admission.
-    let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * SECONDS_PER_DAY);
-    let earlier = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last();
     let roster = state.roster();
-    let established = roster.active_hubs().filter(|hub| earlier.is_some_and(|old| old.hub(&hub.id).is_some()));
-    let unknown = established.filter(|hub| state.certificates.newest_for_hub(hub).is_none());
-    let domains: Vec<_> = unknown.map(|hub| hub.domain.as_str()).collect();
-
+    let domains = list_hubs_possibly_due(state, &roster, now);
     if !domains.is_empty() && !workdir.is_authority() {
         let domains = domains.join(", ");
         warnings.push(format!(
@@ -93,4 +88,17 @@ pub(super) fn collect_warnings(workdir: &Workdir, state: &ConsortiumState) -> Ve
         ));
     }
     warnings
+}
+
+/// The domains of the hubs whose certificate is unknown, and that joined so long ago that it may be due for renewal.
+fn list_hubs_possibly_due<'a>(state: &ConsortiumState, roster: &'a VerifiedRoster, now: UnixSeconds) -> Vec<&'a str> {
+    // A hub's first certificate is no older than its admission.
+    let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * SECONDS_PER_DAY);
+    let Some(earlier) = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last() else {
+        return Vec::new();
+    };
+
+    let established = roster.active_hubs().filter(|hub| earlier.hub(&hub.id).is_some());
+    let unknown = established.filter(|hub| state.certificates.newest_for_hub(hub).is_none());
+    unknown.map(|hub| hub.domain.as_str()).collect()
 }

@@ -46,14 +46,7 @@ impl Inbox {
     pub(super) fn read(workdir: &Workdir, arguments: &[PathBuf]) -> Result<Self> {
         let mut inbox = Self::default();
         for path in files::list_regular_files(&workdir.exchange, PACKET_BYTES_MAX)? {
-            let is_packet = path.extension().is_some_and(|extension| extension == "packet");
-            let bytes = files::read(&path, if is_packet { PACKET_BYTES_MAX } else { ROSTER_BYTES_MAX });
-            match bytes.and_then(|bytes| Source::parse(&path, bytes, Origin::Folder)) {
-                Ok(source) if source.is_single_file && source.has_any(&READ_BY_NAME) => {}
-                Ok(source) => inbox.sources.push(source),
-                Err(PkiError::TooLarge { .. } | PkiError::Packet(PacketError::WrongKind(_))) if !is_packet => {}
-                Err(error) => inbox.warnings.push(ignored_file_warning(&path, &error)),
-            }
+            inbox.add_exchange_file(&path);
         }
 
         // The first copy of a request counts, and commands such as `reject` need it as a single file.
@@ -64,6 +57,18 @@ impl Inbox {
             inbox.sources.push(source.map_err(|error| unusable_file_error(path, error))?);
         }
         Ok(inbox)
+    }
+
+    /// Adds a file of the exchange folder. A damaged one causes a warning, and an unrelated one is skipped.
+    fn add_exchange_file(&mut self, path: &Path) {
+        let is_packet = path.extension().is_some_and(|extension| extension == "packet");
+        let bytes = files::read(path, if is_packet { PACKET_BYTES_MAX } else { ROSTER_BYTES_MAX });
+        match bytes.and_then(|bytes| Source::parse(path, bytes, Origin::Folder)) {
+            Ok(source) if source.is_single_file && source.has_any(&READ_BY_NAME) => {}
+            Ok(source) => self.sources.push(source),
+            Err(PkiError::TooLarge { .. } | PkiError::Packet(PacketError::WrongKind(_))) if !is_packet => {}
+            Err(error) => self.warnings.push(ignored_file_warning(path, &error)),
+        }
     }
 
     /// Every part of one kind, with its source.

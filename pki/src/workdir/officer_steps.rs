@@ -193,14 +193,8 @@ impl OfficerSteps<'_> {
                 // Do not fail here. The hubs that pass proposals on cannot check encrypted groups, and keep a
                 // signed proposal until its version is taken, so a bad one would block all others.
                 Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
-                    let signers = format_quorum_progress("signed", &proposal.signer_roles(), &self.state.roster());
-                    let line = format!(
-                        "Not signed: proposal {} ({signers}) has a sharing group that is invalid or not encrypted to you. \
-                         Tell the other officers; `cresset-pki roster next` proposes another.",
-                        proposal.digest
-                    );
-
                     // Say it now, before the officer is asked to sign, and again in the final summary.
+                    let line = describe_invalid_group(proposal, &self.state.roster());
                     eprintln!("{line}");
                     self.done.push(line);
                 }
@@ -263,6 +257,16 @@ impl OfficerSteps<'_> {
         }
         Ok(())
     }
+}
+
+/// Tells the officer why a proposal with an invalid or unreadable sharing group is not offered for signing.
+fn describe_invalid_group(proposal: &PendingRosterProposal, roster: &VerifiedRoster) -> String {
+    let signers = format_quorum_progress("signed", &proposal.signer_roles(), roster);
+    format!(
+        "Not signed: proposal {} ({signers}) has a sharing group that is invalid or not encrypted to you. \
+         Tell the other officers; `cresset-pki roster next` proposes another.",
+        proposal.digest
+    )
 }
 
 fn has_new_keys(current: &HubEntry, proposed: &HubEntry) -> bool {

@@ -58,14 +58,21 @@ impl StepOutcome {
         });
 
         let mut lines = [done, overview.format_lines()].concat();
-        for group in readers.chunk_by(|a, b| a.command == b.command) {
-            let names: Vec<_> = group.iter().map(|reader| reader.name.as_str()).collect();
-            let command = group.first().map_or("", |reader| reader.command.as_str());
-            lines.push(format!("Next: give {} to {}: `{command}`", files::quote_path(packet), names.join(", ")));
-        }
+        lines.extend(format_delivery_instructions(&readers, packet));
         if readers.is_empty() || overview.next.is_some() {
             lines.push(overview.format_next_step());
         }
         CommandReport::new(lines, json)
     }
+}
+
+/// Says who must be given the packet. Consecutive readers who run the same command share a line.
+fn format_delivery_instructions(readers: &[PacketReader], packet: &Path) -> Vec<String> {
+    let mut lines = Vec::new();
+    for group in readers.chunk_by(|a, b| a.command == b.command) {
+        let names: Vec<_> = group.iter().map(|reader| reader.name.as_str()).collect();
+        let command = group.first().map_or("", |reader| reader.command.as_str());
+        lines.push(format!("Next: give {} to {}: `{command}`", files::quote_path(packet), names.join(", ")));
+    }
+    lines
 }

@@ -141,7 +141,7 @@ impl PendingParts {
         self.add_open_request(source, bytes, &roster)
     }
 
-    /// Verifies the request of an applicant that is no member yet, and keeps one copy of it.
+    /// Verifies the request of an applicant that is not a member yet, and keeps one copy of it.
     fn add_open_request(&mut self, source: &Source, bytes: &[u8], roster: &VerifiedRoster) -> Result<()> {
         let applicant = Applicant::parse_and_check(bytes, &roster.consortium())?;
         applicant.check_can_join_roster(roster)?;
@@ -231,16 +231,29 @@ impl PendingParts {
             return Ok(());
         }
 
-        // Old decisions stay in the folder, and those in a packet lapse with their request.
-        let is_recent = body.issued >= roster.body().issued && !is_expired(body.issued);
-        let is_settled = source.has_any(&[PartKind::JOIN_REQUEST])
-            || self.admitted.iter().any(|admitted| admitted.body.digest() == body.request);
-        // Hubs carry the rejection of a request that nobody has approved, but not the request.
-        if !is_settled && source.origin != Origin::Hub && (is_recent || source.origin == Origin::Argument) {
+        if self.should_report_missing_request(source, &body, &roster) {
             let role = decision.verify(&roster, clock::now(), &Verifier)?.role;
             return Err(PacketError::NoRequest { role, digest: short_hex(&body.request) }.into());
         }
         Ok(())
+    }
+
+    /// Whether the user should hear of a `decision` that matches no open request.
+    fn should_report_missing_request(&self, source: &Source, decision: &ApprovalBody, roster: &VerifiedRoster) -> bool {
+        // The decisions in a packet lapse with their request.
+        let is_settled = source.has_any(&[PartKind::JOIN_REQUEST])
+            || self.admitted.iter().any(|admitted| admitted.body.digest() == decision.request);
+        if is_settled {
+            return false;
+        }
+
+        match source.origin {
+            Origin::Argument => true,
+            // Old decisions stay in the folder.
+            Origin::Folder => decision.issued >= roster.body().issued && !is_expired(decision.issued),
+            // Hubs carry the rejection of a request that nobody has approved, but not the request.
+            Origin::Hub => false,
+        }
     }
 
     fn add_proposal(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {

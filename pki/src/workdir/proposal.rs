@@ -40,20 +40,8 @@ pub(super) fn draft_proposal(
     builder.admit_approved(&current)?;
     builder.renew_hub_keys()?;
     builder.appoint_officers(&current)?;
-
-    // Replacing the root CA and extending the expiry date each need a new version, but no change to its members.
-    // Submitting the draft as it is marks it as changed.
-    let root = confirm_handover(state);
-    if root.is_some() {
-        builder.accept_if_valid("new root", builder.body.clone())?;
-    }
-    if state.is_roster_renewal_due() {
-        eprintln!(
-            "The roster is valid until {}; the next version renews it.",
-            clock::format_date(current.body().expires)
-        );
-        builder.accept_if_valid("renewal", builder.body.clone())?;
-    }
+    let root = builder.confirm_root_replacement()?;
+    builder.renew_roster_if_due(&current)?;
     if !builder.is_changed {
         return Ok(None);
     }
@@ -136,6 +124,25 @@ impl ProposalBuilder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the handover to a new root that the officer confirms, if any. It needs a version even if no member changes.
+    fn confirm_root_replacement(&mut self) -> Result<Option<RootHandover>> {
+        let Some(handover) = confirm_handover(self.state) else { return Ok(None) };
+        self.accept_if_valid("new root", self.body.clone())?;
+        Ok(Some(handover))
+    }
+
+    /// Counts the draft as changed if the roster expires soon, because its new dates alone renew the roster.
+    fn renew_roster_if_due(&mut self, current: &VerifiedRoster) -> Result<()> {
+        if !self.state.is_roster_renewal_due() {
+            return Ok(());
+        }
+        eprintln!(
+            "The roster is valid until {}; the next version renews it.",
+            clock::format_date(current.body().expires)
+        );
+        self.accept_if_valid("renewal", self.body.clone())
     }
 
     /// Takes `changed` as the new body if it may follow the chain. Otherwise reports why the change called `name` is left out.

@@ -9,7 +9,7 @@ use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
 use cresset_protocol::membership::verify::RosterError;
 
 use super::certificates::KnownCertificates;
-use super::inbox::{Inbox, Origin, sanitise_error};
+use super::inbox::{Inbox, Origin, Source, sanitise_error};
 use crate::certificate::parse;
 use crate::clock;
 use crate::error::{PkiError, Result};
@@ -43,21 +43,9 @@ impl RootReplacement {
 
         // Handovers come first, so that an offer which one of them answers is not listed as open.
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
-            // Only a limited number is kept. Take the files named on the command line first (`false` sorts first),
-            // so that documents saved earlier cannot crowd them out.
-            let mut parts: Vec<_> = inbox.parts(kind).collect();
-            parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
-
-            for (source, bytes) in parts {
-                // Keep the document if it is valid. If not, warn only where the user named the file.
-                if let Err(error) = replacement.add_part(bytes, chain, known)
-                    && source.origin == Origin::Argument
-                {
-                    warnings.push(format!(
-                        "ignored the new root in {}: {}",
-                        files::quote_path(&source.path),
-                        sanitise_error(&error)
-                    ));
+            for (source, bytes) in list_parts_named_first(inbox, kind) {
+                if let Err(error) = replacement.add_part(bytes, chain, known) {
+                    warnings.extend(format_warning_if_named(source, &error));
                 }
             }
         }
@@ -129,4 +117,20 @@ impl RootReplacement {
         self.offers.push(offer);
         Ok(())
     }
+}
+
+/// Lists the parts of one kind, those from files named on the command line first. Only a limited number is kept, and
+/// documents saved earlier must not crowd those out.
+fn list_parts_named_first(inbox: &Inbox, kind: PartKind) -> Vec<(&Source, &[u8])> {
+    let mut parts: Vec<_> = inbox.parts(kind).collect();
+    parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
+    parts
+}
+
+/// A warning about an invalid offer or handover, but only if the user named its file.
+fn format_warning_if_named(source: &Source, error: &PkiError) -> Option<String> {
+    if source.origin != Origin::Argument {
+        return None;
+    }
+    Some(format!("ignored the new root in {}: {}", files::quote_path(&source.path), sanitise_error(error)))
 }

@@ -11,7 +11,7 @@ use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
-use cresset_protocol::signing::P384PublicKey;
+use cresset_protocol::signing::{EncryptionPublicKey, P384PublicKey};
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
@@ -122,7 +122,6 @@ impl ConsortiumState {
         let now = clock::now();
         let reusable = list_reusable_welcomes(packet, saved);
 
-        let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
         for hub in roster.active_hubs() {
             // Skip a hub whose certificate is unknown, expired, or not from the present issuing CA.
             let Some(leaf) = self.find_hub_certificate(hub) else { continue };
@@ -137,16 +136,27 @@ impl ConsortiumState {
             let key_id = encryption_key_id(&key.key);
             let welcome = match reusable.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
                 Some(welcome) => welcome.clone(),
-                None => {
-                    // The packet carries all versions of the member list (roster), so the welcome needs only the first.
-                    let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
-                    let certificates = [der(leaf)?, der(issuing)?, der(root)?];
-                    issue::encrypt_welcome(roster.consortium(), hub.id, &key.key, certificates, founding)?
-                }
+                None => self.encrypt_welcome(hub, &key.key, [leaf, issuing, root])?,
             };
             packet.insert(PartKind::WELCOME, welcome.to_bytes());
         }
         Ok(())
+    }
+
+    /// Encrypts a hub's certificate chain, leaf first, to its `key`.
+    fn encrypt_welcome(
+        &self,
+        hub: &HubEntry,
+        key: &EncryptionPublicKey,
+        chain: [&Certificate; 3],
+    ) -> Result<WelcomeBundle> {
+        // The packet carries all versions of the member list (roster), so the welcome needs only the first.
+        let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
+
+        let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
+        let [leaf, issuing, root] = chain;
+        let certificates = [der(leaf)?, der(issuing)?, der(root)?];
+        issue::encrypt_welcome(self.roster().consortium(), hub.id, key, certificates, founding)
     }
 
     /// The certificate that the hub should use. During a change of keys, its request says which of the two that is.

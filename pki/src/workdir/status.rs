@@ -4,9 +4,10 @@ use std::path::Path;
 
 use cresset_cli::deadlines::Deadline;
 use cresset_protocol::ids::UnixSeconds;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::inbox::Inbox;
+use super::state::ConsortiumState;
 use super::tasks::TaskOverview;
 use super::{Workdir, expiry, online};
 use crate::error::Result;
@@ -29,38 +30,53 @@ pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
     let now = clock::now();
     let overview = TaskOverview::from_input(&workdir, &input)?;
 
-    let mut lines = vec![format!("You are `{}`.", workdir.role)];
-    let mut members = None;
-    let mut dates = Vec::new();
-    let mut unknown = Vec::new();
-
     // Before the founding there is no roster, and only the tasks are shown.
-    if let Some(state) = &input.state {
-        let chain = &state.chain;
-        super::save_chain(chain)?;
-
-        // Temporary suspensions are not in the roster. Look for their files in both folders.
-        let suspended = SuspendedHubs::load_suspensions(chain, &[], &[&workdir.exchange, Path::new(".")])?;
-        lines.extend(roster::describe(chain, &suspended, now));
-        members = Some(roster::to_json(chain, &suspended, now));
-
-        // The expiry dates, and the certificates whose dates this user does not know.
-        let deadlines = expiry::collect_deadlines(&workdir, state);
-        unknown = expiry::list_unknown_certificates(state);
-        lines.extend(format_expiry_dates(&deadlines, &unknown, now));
-        for deadline in &deadlines {
-            dates.push(json!({ "what": deadline.describe_subject(), "at": deadline.at, "due": deadline.is_due(now) }));
+    let status = match &input.state {
+        Some(state) => {
+            super::save_chain(&state.chain)?;
+            load_consortium_status(&workdir, state, now)?
         }
-    }
+        None => ConsortiumStatus::default(),
+    };
 
-    // What waits for whom, and this key holder's next step.
+    let mut lines = vec![format!("You are `{}`.", workdir.role)];
+    lines.extend(status.lines);
     lines.extend(overview.format_lines());
     lines.push(overview.format_next_step());
     let json = json!({
-        "role": workdir.role, "roster": members, "expiry": dates, "waiting": overview.waiting,
-        "warnings": overview.warnings, "next": overview.next, "expiry_unknown": unknown,
+        "role": workdir.role, "roster": status.roster, "expiry": status.deadlines, "waiting": overview.waiting,
+        "warnings": overview.warnings, "next": overview.next, "expiry_unknown": status.unknown_certificates,
     });
     Ok(CommandReport::new(lines, json))
+}
+
+/// The members and expiry dates of a consortium, as text and as the values for JSON.
+#[derive(Default)]
+struct ConsortiumStatus {
+    lines: Vec<String>,
+    roster: Option<Value>,
+    deadlines: Vec<Value>,
+    /// The certificates whose dates this user does not know.
+    unknown_certificates: Vec<String>,
+}
+
+/// Describes the members, with their suspensions, and what expires when.
+fn load_consortium_status(workdir: &Workdir, state: &ConsortiumState, now: UnixSeconds) -> Result<ConsortiumStatus> {
+    // Temporary suspensions are not in the roster. Look for their files in both folders.
+    let suspended = SuspendedHubs::load_suspensions(&state.chain, &[], &[&workdir.exchange, Path::new(".")])?;
+    let mut lines = roster::describe(&state.chain, &suspended, now);
+    let roster = Some(roster::to_json(&state.chain, &suspended, now));
+
+    let deadlines = expiry::collect_deadlines(workdir, state);
+    let unknown_certificates = expiry::list_unknown_certificates(state);
+    lines.extend(format_expiry_dates(&deadlines, &unknown_certificates, now));
+
+    let deadlines = deadlines.iter().map(|deadline| deadline_to_json(deadline, now)).collect();
+    Ok(ConsortiumStatus { lines, roster, deadlines, unknown_certificates })
+}
+
+fn deadline_to_json(deadline: &Deadline, now: UnixSeconds) -> Value {
+    json!({ "what": deadline.describe_subject(), "at": deadline.at, "due": deadline.is_due(now) })
 }
 
 /// Lists the earliest deadlines and all that are due, and then the certificates whose dates are `unknown`.

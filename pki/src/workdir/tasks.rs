@@ -6,10 +6,11 @@ use std::path::Path;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::ENROLMENT_SECONDS_MAX;
 use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::roster::HubEntry;
 use serde::Serialize;
 
 use super::merge::MergedInput;
-use super::open_items::PendingJoinRequest;
+use super::open_items::{PendingJoinRequest, PendingRosterProposal};
 use super::state::ConsortiumState;
 use super::{Workdir, expiry};
 use crate::ceremony::{self, CeremonyProgress, ISSUING, NO_RENEWAL_WARNING, ROOT};
@@ -184,21 +185,7 @@ impl TaskOverview {
         let uncommitted = list_officers_except(roster, &committed);
 
         for proposal in proposals {
-            // Rivals have the same version number, so add the first 16 digits of the digest.
-            let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
-
-            // With a quorum, any officer can assemble it. Until then, it waits for those who may still sign.
-            let roles = if proposal.has_quorum(roster) {
-                list_officers_except(roster, &BTreeSet::new())
-            } else {
-                uncommitted.clone()
-            };
-            let command = if roles.is_empty() { None } else { Some(CONTINUE) };
-            self.add_task(
-                format!("{title}: {}", format_quorum_progress("signed", &proposal.signer_roles(), roster)),
-                roles,
-                command,
-            );
+            self.add_proposal_task(proposal, roster, &uncommitted);
         }
 
         // The first proposal has the most signatures, so if it cannot reach a quorum, none can.
@@ -208,6 +195,22 @@ impl TaskOverview {
             self.warnings
                 .push("no proposal can reach a quorum; see the signing journal in docs/guides/pki.md".to_owned());
         }
+    }
+
+    /// Adds the task of completing one proposal. The `uncommitted` officers have not signed any proposal yet.
+    fn add_proposal_task(&mut self, proposal: &PendingRosterProposal, roster: &VerifiedRoster, uncommitted: &[String]) {
+        // Rivals have the same version number, so add the first 16 digits of the digest.
+        let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
+        let what = format!("{title}: {}", format_quorum_progress("signed", &proposal.signer_roles(), roster));
+
+        // With a quorum, any officer can assemble it. Until then, it waits for those who may still sign.
+        let roles = if proposal.has_quorum(roster) {
+            list_officers_except(roster, &BTreeSet::new())
+        } else {
+            uncommitted.to_vec()
+        };
+        let command = if roles.is_empty() { None } else { Some(CONTINUE) };
+        self.add_task(what, roles, command);
     }
 
     /// An officer for the first task that only others can advance. Prefers one whose keys are not being replaced.
@@ -268,11 +271,7 @@ impl TaskOverview {
         for hub in roster.active_hubs() {
             let domain = &hub.domain;
             let has_certificate = state.certificates.newest_for_hub(hub).is_some();
-            // Other users see neither what the desk has issued, nor the certificate inside an encrypted welcome file.
-            let has_only_welcome = !has_certificate && state.pending.welcomed.contains(&hub.id);
-            let may_be_done = !is_issuing && (has_desk || has_only_welcome);
-
-            if state.find_key_to_certify(hub).is_some() && !may_be_done {
+            if state.find_key_to_certify(hub).is_some() && (is_issuing || !may_have_unseen_certificate(state, hub)) {
                 let caveat = if is_issuing { "" } else { ", unless the issuing CA has issued it since" };
                 self.add_task(
                     format!("{domain}: needs a certificate{caveat}"),
@@ -317,6 +316,14 @@ impl TaskOverview {
             self.add_task(what, list_officers_except(roster, &approved), Some(CONTINUE));
         }
     }
+}
+
+/// Whether the hub may have a certificate that only the issuing CA knows of: one from the issuing service, or one
+/// inside an encrypted welcome file.
+fn may_have_unseen_certificate(state: &ConsortiumState, hub: &HubEntry) -> bool {
+    let has_desk = state.roster().extensions().desk().is_some();
+    let has_only_welcome = state.certificates.newest_for_hub(hub).is_none() && state.pending.welcomed.contains(&hub.id);
+    has_desk || has_only_welcome
 }
 
 fn format_file_suffix(path: Option<&Path>) -> String {
