@@ -130,7 +130,7 @@ impl Consortium {
 
     /// Like `change`, and also sets the partner entries.
     pub fn change_with(&mut self, partners: &Partners, change: impl FnOnce(&mut RosterBody)) {
-        self.change_extended(|body| partners.append_to(body).unwrap(), change);
+        self.change_extended(|body| partners.replace_in_roster_body(body).unwrap(), change);
     }
 
     /// Like `change`. `extend` adds extension fields to the encoded body.

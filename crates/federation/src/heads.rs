@@ -78,22 +78,7 @@ impl PartnerLogHeads {
             return Ok(());
         };
 
-        // Signing keys that have been replaced may not extend the log. Check this first: a fork stops the import,
-        // and a thief of old keys must not be able to cause that.
-        let has_retired_keys = !LogKeyPeriod::may_extend(&signed.log.keys, known.time, new.time);
-        if has_retired_keys && new.size > known.size {
-            return Err(DamagedFileError::RetiredKeys(log).into());
-        }
-
-        // A second root for the size that we know proves a fork (two histories of one log), if current keys signed
-        // it.
-        let contradicts_known = roots.iter().any(|(size, root)| *size == known.size && *root != known.root);
-        if contradicts_known {
-            if has_retired_keys {
-                return Err(DamagedFileError::RetiredKeys(log).into());
-            }
-            return Err(FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size });
-        }
+        check_continues_known_head(signed, known, &roots)?;
 
         // Only move forward: to a larger log, or to a later signature of the same size.
         if (new.size, new.time) > (known.size, known.time) {
@@ -101,6 +86,29 @@ impl PartnerLogHeads {
         }
         Ok(())
     }
+}
+
+/// Checks that a checkpoint, which proves these `roots`, neither contradicts the `known` head of its log nor
+/// extends it with retired keys.
+fn check_continues_known_head(
+    signed: &PartnerCheckpoint<'_>,
+    known: &PartnerLogHead,
+    roots: &[(TreeSize, NodeHash)],
+) -> Result<(), FileError> {
+    let log = signed.log.id;
+    let is_longer = signed.checkpoint.checkpoint.size > known.size;
+    let is_fork = roots.iter().any(|(size, root)| *size == known.size && *root != known.root);
+
+    // Check the keys first: a fork stops the import, and a thief of old keys must not be able to cause that.
+    let has_retired_keys = !LogKeyPeriod::may_extend(&signed.log.keys, known.time, signed.checkpoint.timestamp);
+    if has_retired_keys && (is_longer || is_fork) {
+        return Err(DamagedFileError::RetiredKeys(log).into());
+    }
+
+    if is_fork {
+        return Err(FileError::TwoHistories { log, origin: signed.log.origin.clone(), size: known.size });
+    }
+    Ok(())
 }
 
 /// Collects the roots that a checkpoint commits to: its own, and one for each proven earlier size.

@@ -10,9 +10,12 @@
 
 mod blind;
 mod caching_verifier;
+mod checkpoints;
 mod cipher;
+mod closed;
 mod contents;
 mod draft;
+mod draft_error;
 mod error;
 mod heads;
 mod imported_share;
@@ -23,13 +26,16 @@ mod name;
 mod origin;
 mod partners;
 mod record;
+mod transferred_object;
 mod verify;
 
 pub use blind::{BlindWithdrawal, PublicationDigest};
 pub use caching_verifier::CachingVerifier;
 pub use cipher::DecryptingReader;
+pub use closed::{ClosedTransfer, EncodedTransferRecord, LogState};
 pub use contents::FileNumberRange;
-pub use draft::{ClosedTransfer, DraftError, EncodedTransferRecord, LogState, TransferDraft, TransferHeader};
+pub use draft::{TransferDraft, TransferHeader};
+pub use draft_error::DraftError;
 pub use error::{DamagedFileError, FileError, FileErrorKind, ForeignFileError};
 pub use heads::{PartnerLogHead, PartnerLogHeads};
 pub use imported_share::{append_imported_share, extract_imported_share};
@@ -39,7 +45,8 @@ pub use name::{file_name, is_importable_file_name, partial_file_name};
 pub use origin::{OriginError, OriginProof, VerifiedOrigin};
 pub use partners::{BRIDGE_ROLE, Partner, PartnerLinkKind, Partners, PartnersError, TransferDenial};
 pub use record::{ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};
-pub use verify::{ImportContext, SendingHub, Transfer, TransferredObject, verify, verify_plaintext};
+pub use transferred_object::TransferredObject;
+pub use verify::{ImportContext, SendingHub, Transfer, verify, verify_plaintext};
 
 #[cfg(test)]
 mod tests;

@@ -133,28 +133,13 @@ pub(crate) fn verify_origin(
 
     let mut sent_to = None;
     let mut imported_from = None;
-    let names_object = match (item, logged.leaf.kind) {
+    match (item, logged.leaf.kind) {
         // The sender forwarded the object, and shows the record with which the original hub published it.
-        (None, LeafKind::Publish | LeafKind::Private) => {
-            let published = PublishShare::from_bytes(logged_share)?;
-            imported_from = OriginProof::from_share(&published)?.map(|proof| proof.consortium);
-            // The zeros stand in for the content digest, which `describes` does not compare.
-            ObjectItem::new(&published, [0; 32], None).describes(share)
-        }
-        // The sender published the object itself, and shows its record of the transfer. The item must be in that
-        // record, and name no other origin.
-        (Some(item), LeafKind::Private) => {
-            let record = TransferShare::decode(logged_share)?;
-            sent_to = Some(record.receiver);
-            match item.verify(&record)? {
-                TransferItem::Object(object) if object.origin.is_none() => object.describes(share),
-                _ => return Err(OriginError::NoOrigin),
-            }
-        }
+        (None, LeafKind::Publish | LeafKind::Private) => imported_from = verify_publish_record(logged_share, share)?,
+
+        // The sender published the object itself, and shows its record of the transfer.
+        (Some(item), LeafKind::Private) => sent_to = Some(verify_transfer_item(logged_share, item, share)?),
         _ => return Err(OriginError::NoOrigin),
-    };
-    if !names_object {
-        return Err(OriginError::OtherObject);
     }
 
     // The proof holds, so the log's owner is the origin.
@@ -170,6 +155,34 @@ pub(crate) fn verify_origin(
         sent_to,
         imported_from,
     })
+}
+
+/// Verifies that an encoded PUBLISH record names the object of `share`. Returns the consortium from which it claims
+/// to be imported, if any.
+fn verify_publish_record(record: &[u8], share: &PublishShare) -> Result<Option<ConsortiumId>, OriginError> {
+    let published = PublishShare::from_bytes(record)?;
+    let imported_from = OriginProof::from_share(&published)?.map(|proof| proof.consortium);
+
+    // The zeros stand in for the content digest, which `describes` does not compare.
+    if !ObjectItem::new(&published, [0; 32], None).describes(share) {
+        return Err(OriginError::OtherObject);
+    }
+    Ok(imported_from)
+}
+
+/// Verifies that `item` is in an encoded Transfer record, and names the object of `share` as the sender's own.
+/// Returns the receiver of that transfer.
+fn verify_transfer_item(record: &[u8], item: &ProvenItem, share: &PublishShare) -> Result<ReceivingHub, OriginError> {
+    let record = TransferShare::decode(record)?;
+    let object = match item.verify(&record)? {
+        TransferItem::Object(object) if object.origin.is_none() => object,
+        _ => return Err(OriginError::NoOrigin),
+    };
+
+    if !object.describes(share) {
+        return Err(OriginError::OtherObject);
+    }
+    Ok(record.receiver)
 }
 
 /// An error from verifying an origin proof.

@@ -219,7 +219,7 @@ impl Partners {
     ///
     /// # Errors
     /// `body` is not a CBOR map.
-    pub fn append_to(&self, body: &[u8]) -> Result<Vec<u8>, PartnersError> {
+    pub fn replace_in_roster_body(&self, body: &[u8]) -> Result<Vec<u8>, PartnersError> {
         let own = codec::encode(&self.0);
         let mut entries = codec::map_entries(body)?;
         entries.remove(&PARTNERS_KEY);

@@ -30,7 +30,7 @@ pub(super) fn encode_changed(chain: &RosterChain, body: &RosterBody, changes: &P
         let before = partners.iter().position(|partner| partner.name == name).map(|at| partners.remove(at));
         partners.push(build_partner(name, before.as_ref(), body, changes)?);
     }
-    Ok(Partners::new(partners)?.append_to(&codec::encode(body))?)
+    Ok(Partners::new(partners)?.replace_in_roster_body(&codec::encode(body))?)
 }
 
 impl PartnerChanges {

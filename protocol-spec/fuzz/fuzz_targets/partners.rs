@@ -15,7 +15,7 @@ fn all_seeds() -> Vec<Vec<u8>> {
 
 fuzz_target!(init: seeds::write("partners", &all_seeds()), |data: &[u8]| {
     if let Ok(partners) = Partners::from_roster_body(data) {
-        let again = partners.append_to(data).expect("partners can be appended to a map");
+        let again = partners.replace_in_roster_body(data).expect("partners can be appended to a map");
         assert_eq!(Partners::from_roster_body(&again), Ok(partners));
     }
     if let Ok(key) = ReceiverKey::parse(&String::from_utf8_lossy(data)) {

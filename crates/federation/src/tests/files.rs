@@ -7,9 +7,9 @@ use cresset_protocol::object::marking::Tlp;
 use super::fixture::*;
 use crate::limits::{FILE_BYTES_CLOSED, FILE_ITEMS_MAX};
 use crate::{
-    DamagedFileError, DraftError, FileError, FileErrorKind, ForeignFileError, PartnerLinkKind, ReceiverKey,
-    ReceiverKeyPair, ReceivingHub, Transfer, TransferDenial, TransferDraft, file_name, is_importable_file_name,
-    partial_file_name,
+    DamagedFileError, DraftError, FileError, FileErrorKind, ForeignFileError, KeyFileError, PartnerLinkKind,
+    ReceiverKey, ReceiverKeyPair, ReceivingHub, Transfer, TransferDenial, TransferDraft, file_name,
+    is_importable_file_name, partial_file_name,
 };
 
 /// A draft with an object of the sender, an object of another member, a new withdrawal and a repeated one.
@@ -117,7 +117,10 @@ fn no_byte_of_the_plaintext_can_change() {
         plaintext[at] ^= 1;
     }
     let end = plaintext.iter().rposition(|byte| *byte != 0).unwrap();
-    assert!(south.read(&plaintext[..end]).is_err());
+    assert!(matches!(
+        south.read(&plaintext[..end]),
+        Err(FileError::Damaged(DamagedFileError::Missing("an object's content")))
+    ));
 }
 
 #[test]
@@ -249,9 +252,10 @@ fn a_key_file_survives_another_system_and_its_fingerprint_covers_the_receiver() 
     assert_eq!(ReceiverKey::parse(&text.replace('\n', "\r\n")), Ok(key.clone()));
     let (head, tail) = text.split_at(998);
     assert_eq!(ReceiverKey::parse(&format!("\u{feff}{head}\r\n{tail}\r\n")), Ok(key.clone()));
-    for wrong in [&text[..text.len() - 5], &text.replace("hub ", "hub 0"), &text.repeat(2), ""] {
-        assert!(ReceiverKey::parse(wrong).is_err());
-    }
+    assert_eq!(ReceiverKey::parse(&text[..text.len() - 5]), Err(KeyFileError::Line("key")));
+    assert_eq!(ReceiverKey::parse(&text.replace("hub ", "hub 0")), Err(KeyFileError::Line("hub")));
+    assert_eq!(ReceiverKey::parse(&text.repeat(2)), Err(KeyFileError::TooLarge));
+    assert_eq!(ReceiverKey::parse(""), Err(KeyFileError::Line("cresset-transfer-key/1")));
     let moved = ReceiverKey { receiver: ReceivingHub { hub: HubId([9; 16]), ..SOUTH }, ..key.clone() };
     assert_ne!(moved.fingerprint(), key.fingerprint());
 

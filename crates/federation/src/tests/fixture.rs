@@ -192,7 +192,7 @@ impl North {
     }
 
     pub(super) fn accept_partners(&mut self, body: &RosterBody, partners: Vec<Partner>) {
-        self.accept(body, Partners::new(partners).unwrap().append_to(&codec::encode(body)).unwrap());
+        self.accept(body, Partners::new(partners).unwrap().replace_in_roster_body(&codec::encode(body)).unwrap());
     }
 
     /// A draft with the roster versions from this one on.

@@ -17,7 +17,7 @@ fn partners_extend_a_body_that_reads_as_before() {
     let roster = north.chain.current();
     assert_eq!(*roster.body(), body);
     assert_eq!(Partners::from_chain(&north.chain).unwrap().all(), [entry("south", 2), entry("west", 1)]);
-    assert_eq!(Partners::default().append_to(&roster.signed().body), Ok(codec::encode(&body)));
+    assert_eq!(Partners::default().replace_in_roster_body(&roster.signed().body), Ok(codec::encode(&body)));
 
     let entry_for = |name, hub| Partners::find_usable_entry(&north.chain, name, &HubId([hub; 16]));
     assert_eq!(entry_for("west", 1), Ok(entry("west", 1)));

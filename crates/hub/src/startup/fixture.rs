@@ -153,7 +153,7 @@ impl TestConsortium {
 
     /// Like [`Self::signed_roster`], with these partners.
     pub fn signed_roster_with_partners(&self, body: &RosterBody, partners: &Partners) -> Vec<u8> {
-        let bytes = partners.append_to(&codec::encode(body)).unwrap();
+        let bytes = partners.replace_in_roster_body(&codec::encode(body)).unwrap();
         RosterFile { rosters: vec![sign_bytes(&self.officer, &self.founding, body.version, bytes)] }.to_bytes()
     }
 }

@@ -71,7 +71,7 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
     assert_eq!([transfer.digest, share.manifest], [domain::TRANSFER.digest(&[&[2], manifest]); 2]);
     let roster = transfer.chain.current();
     let partners = Partners::from_chain(&transfer.chain).unwrap();
-    assert_eq!(partners.append_to(&codec::encode(roster.body())).unwrap(), roster.signed().body);
+    assert_eq!(partners.replace_in_roster_body(&codec::encode(roster.body())).unwrap(), roster.signed().body);
 
     let rosters: Vec<String> = transfer.chain.iter().map(|roster| hex(codec::encode(roster.signed()))).collect();
     let computed = json!({
