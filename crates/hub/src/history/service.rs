@@ -141,7 +141,8 @@ impl HistoryService {
         Ok(has_worked)
     }
 
-    /// Lets live publishes finish first. Fails unless this hub may release, and its catalog reflects its whole log.
+    /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, and its
+    /// catalog reflects its whole log.
     fn wait_for_turn(&self) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
         publisher.object_locks().wait_for_current();

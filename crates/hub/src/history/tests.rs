@@ -105,7 +105,8 @@ async fn green_needs_a_grant_and_amber_an_approval_too() {
 
     group.change_roster(&ALL, None);
     assert_eq!((group.settle(), served()), (None, [0; 5]));
-    assert!(origin.history.approve_amber_history("energy", 7).is_err());
+    let refusal = origin.history.approve_amber_history("energy", 7).unwrap_err();
+    assert_eq!(refusal.message, "no roster grants the history of `energy`");
 
     group.change_roster(&ALL, Some(UnixSeconds(NOW.0 + 5)));
     assert_eq!((group.settle(), served()), (Some((NeedsApproval, [2, 0, 2])), [0, 1, 0, 1, 0]));

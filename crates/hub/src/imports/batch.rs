@@ -42,6 +42,16 @@ struct PendingImport {
     has_earlier: bool,
 }
 
+/// How a partner's content compares with the served copies of its version.
+enum ServedComparison {
+    /// It has the fields of every copy, and equals one.
+    Identical,
+    /// It has the fields of every copy, and equals none.
+    HasAllFields,
+    /// A copy has fields that it lacks.
+    LacksFields,
+}
+
 enum ImportDecision {
     Done(ImportOutcome),
     Publish(Box<ForeignView>, PendingImport),
@@ -158,24 +168,30 @@ impl ImportService {
     }
 
     fn identify_object(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
+        let is_repeat = self.is_repeat_of_served_version(object)?;
+        let share = &object.share;
+        let origin = object.origin.hub;
+        Ok(ImportIdentity { uuid: share.uuid, version: share.version, root: share.object_root, origin, is_repeat })
+    }
+
+    /// Whether this hub serves this version already, and the partner's view has all that each readable copy has.
+    fn is_repeat_of_served_version(&self, object: &TransferredObject) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
         let share = &object.share;
         let mut served = catalog.own_copies(&share.uuid)?;
-        served.retain(|copy| copy.object.version == share.version && copy.standing == ObjectStatus::Own);
-
-        let mut is_repeat = false;
-        if !served.is_empty()
-            && let Ok(sent) = verify(&object.view, share)
-        {
-            is_repeat = true;
-            for copy in served {
-                is_repeat &=
-                    catalog.open_if_readable(&copy.object)?.is_none_or(|stored| has_all_fields_of(&sent, &stored));
-            }
+        served.retain(|copy| copy.object.version == share.version && has_own_status(copy));
+        if served.is_empty() {
+            return Ok(false);
         }
 
-        let origin = object.origin.hub;
-        Ok(ImportIdentity { uuid: share.uuid, version: share.version, root: share.object_root, origin, is_repeat })
+        let Ok(sent) = verify(&object.view, share) else { return Ok(false) };
+        let mut covers_all = true;
+        for copy in served {
+            if let Some(stored) = catalog.open_if_readable(&copy.object)? {
+                covers_all &= has_all_fields_of(&sent, &stored);
+            }
+        }
+        Ok(covers_all)
     }
 
     /// Decides whether an object from a partner consortium must be published here, or is already settled, for
@@ -232,21 +248,37 @@ impl ImportService {
             return Ok(Some(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
 
-        // Compare it with each copy that we still serve.
-        for copy in copies.iter().filter(|copy| has_own_status(copy)) {
-            let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
-            if !has_all_fields_of(&foreign.view, &stored) {
-                // Our copy has fields that the new content lacks. It may stay only if the partner still sends them.
-                if is_repeat {
-                    return Ok(Some(ImportOutcome::Unchanged));
-                }
+        match self.compare_with_served_copies(&copies, foreign)? {
+            ServedComparison::Identical => foreign.is_stored = true,
+            ServedComparison::HasAllFields => {}
+
+            // Our copy may keep the fields that the new content lacks only if the partner still sends them.
+            ServedComparison::LacksFields if is_repeat => return Ok(Some(ImportOutcome::Unchanged)),
+            ServedComparison::LacksFields => {
                 self.withdraw_overshared_copies(identity, "the partner now shares fewer parts of it")?;
                 foreign.is_stored = false;
-                break;
             }
-            foreign.is_stored |= stored.units().values() == foreign.view.units().values();
         }
         Ok(None)
+    }
+
+    /// Compares a partner's content with those of `copies` that are served and readable.
+    fn compare_with_served_copies(
+        &self,
+        copies: &[&ObjectRecord],
+        foreign: &ForeignView,
+    ) -> Result<ServedComparison, ServiceError> {
+        let mut comparison = ServedComparison::HasAllFields;
+        for copy in copies.iter().filter(|copy| has_own_status(copy)) {
+            let Some(stored) = self.publisher.catalog().open_if_readable(&copy.object)? else { continue };
+            if !has_all_fields_of(&foreign.view, &stored) {
+                return Ok(ServedComparison::LacksFields);
+            }
+            if stored.units().values() == foreign.view.units().values() {
+                comparison = ServedComparison::Identical;
+            }
+        }
+        Ok(comparison)
     }
 
     /// A first import records its owner. A repeated one replaces the withdrawn copies of its version.

@@ -1,35 +1,26 @@
 //! Admission: checks a verified view against the ingress policy and the stored objects.
 
-use std::collections::BTreeSet;
-
-use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_policy::history;
-use cresset_policy::input::{Anchoring, OriginHub};
-use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::publish_share::PublishShare;
-use cresset_protocol::object::schema::Schema;
-use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::decrypted::{ErasedValues, OpenedView};
+use super::ingress_policy::{AdmissionDecision, apply_ingress_policy};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::{ownership, superseded};
-use crate::policy::to_hub_principal;
 use crate::publish::erasure::redaction::has_value;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::{sightings, withdrawal};
 
-/// Limit on distinct markings in one object. Each costs a policy decision, which blocks other envelopes.
-const CLASSES_MAX: usize = 1 << 12;
 /// The object's owner is sent only the code `policy`, and so learns nothing of the erasure.
 const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
 
@@ -41,13 +32,6 @@ struct DecidedView {
     decision: AdmissionDecision,
     /// Whether this version is stored already, and hidden because a later one supersedes it.
     is_hidden: bool,
-}
-
-/// What becomes of a view. The text explains the reason to this hub's operators.
-enum AdmissionDecision {
-    Admit,
-    Hold(NotAcceptedReason, String),
-    Refuse(NotAcceptedReason, String),
 }
 
 impl IngestBatch<'_> {
@@ -142,50 +126,53 @@ impl IngestBatch<'_> {
     ) -> Result<IngestOutcome, ReceiveError> {
         let DecidedView { view, mut object, opening, decision, is_hidden } = decided;
         let ingest = self.ingest;
-        let origin = object.record.origin;
         let first_released = history::first_released(&opening.share);
 
         // Storing the decrypted log record (the opening) marks the envelope as handled, whatever the outcome.
         reception.opening = Some(opening);
 
-        let mut hold_reason = None;
-        object.record.standing = match decision {
+        object.record.standing = match &decision {
             AdmissionDecision::Refuse(reason, explanation) => {
-                return Ok(record_refusal(ingest, received, reason, &explanation, reception));
+                return Ok(record_refusal(ingest, received, *reason, explanation, reception));
             }
             // A hidden version that a repair fetches again stays hidden. It is still stored, because a later
             // version may arrive as a patch against it.
             _ if is_hidden => ObjectStatus::Withdrawn,
-            AdmissionDecision::Admit => {
-                self.sightings.extend(sightings::extract_received(origin, ingest.log.now(), &view));
-                ObjectStatus::Admitted
-            }
-            AdmissionDecision::Hold(reason, explanation) => {
-                hold_reason = Some((reason, explanation));
-                ObjectStatus::Held
-            }
+            AdmissionDecision::Admit => ObjectStatus::Admitted,
+            AdmissionDecision::Hold(..) => ObjectStatus::Held,
         };
-
-        // If this is an older object, sent because we joined late, count it for the progress report.
-        self.count_history_arrival(origin, &view, first_released)?;
-
-        // A private log entry means that it was delivered directly to us. Register that for a later withdrawal.
-        if received.leaf.kind == LeafKind::Private {
-            withdrawal::register_direct_view(&ingest.store, &received.log, received.index)?;
-        }
+        self.register_arrival(received, &object.record, &view, first_released)?;
 
         // Store the object, and tell its origin whether it is held or admitted.
         let object_ref = object.record.object;
         reception.object = Some(object);
-        match hold_reason {
-            Some((reason, explanation)) => {
-                Ok(record_hold(ingest, received, object_ref, reason, explanation, reception))
-            }
-            None => {
-                reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
-                Ok(IngestOutcome::Admitted)
-            }
+        if !is_hidden && let AdmissionDecision::Hold(reason, explanation) = decision {
+            return Ok(record_hold(ingest, received, object_ref, reason, explanation, reception));
         }
+
+        reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
+        Ok(IngestOutcome::Admitted)
+    }
+
+    /// Registers what comes with an object that will be stored: its sightings, the progress of history, and a direct
+    /// delivery.
+    fn register_arrival(
+        &mut self,
+        received: &ReceivedEnvelope,
+        record: &ObjectRecord,
+        view: &VerifiedView,
+        first_released: Option<UnixSeconds>,
+    ) -> Result<(), ReceiveError> {
+        if record.standing == ObjectStatus::Admitted {
+            self.sightings.extend(sightings::extract_received(record.origin, self.ingest.log.now(), view));
+        }
+        self.count_history_arrival(record.origin, view, first_released)?;
+
+        // A private log entry means that it was delivered directly to us, which a later withdrawal needs to know.
+        if received.leaf.kind == LeafKind::Private {
+            withdrawal::register_direct_view(&self.ingest.store, &received.log, received.index)?;
+        }
+        Ok(())
     }
 
     /// Counts an object that is sent as history towards the progress of `origin`, unless it is stored already.
@@ -320,108 +307,6 @@ pub fn find_refusal_reason(ingest: &IngestService, origin: HubId, leaf: &Leaf, v
     match apply_ingress_policy(ingest, origin, leaf, view) {
         AdmissionDecision::Refuse(_, explanation) => Some(explanation),
         AdmissionDecision::Admit | AdmissionDecision::Hold(..) => None,
-    }
-}
-
-/// Asks this hub's policy for incoming data whether to admit an object, hold it for review or refuse it. `view` is
-/// the content that the hub `origin` sent, and `leaf` the entry for it in that hub's log. This gathers the facts
-/// that rules can test: who sent it, when, and by which route.
-fn apply_ingress_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
-    let snapshot = ingest.membership.snapshot();
-    let (Some(hub), Some(this_hub)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
-        return AdmissionDecision::Refuse(NotAcceptedReason::UnknownOrigin, "the origin is not in the roster".into());
-    };
-
-    // Describe the sender, with the sharing groups that it is known to be in.
-    let principal = HubPrincipal {
-        groups: snapshot.groups_of(hub),
-        refused_by: snapshot.groups_refusing(hub),
-        ..to_hub_principal(hub)
-    };
-
-    let schema = ingest.catalog.formats.schema(&view.share().media_type);
-    // Describe the delivery. The kind of log entry tells whether it came directly or was relayed; the envelope's
-    // header is not trusted for that.
-    let is_direct = leaf.kind == LeafKind::Private;
-    let context = DecisionContext {
-        own_groups: snapshot.groups_of(this_hub),
-        owner: true,
-        own_hub: Some(ingest.me),
-        object: ObjectFacts {
-            origin: Some(OriginHub { hub: hub.id, country: hub.country }),
-            logged: Some(leaf.time),
-            kind: stated_kind_in(schema, view.units()),
-            // So far only the sender has signed this entry. Other hubs confirm it later.
-            anchoring: Some(Anchoring::Signed),
-        },
-        ..DecisionContext::new(ingest.log.now(), this_hub.country).with_direct_delivery(is_direct)
-    };
-
-    decide_marking_classes(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
-}
-
-/// Asks policy about all parts (units) of an object received from the hub `principal`, once for each class of
-/// equally marked parts. The strictest answer wins: refuse, then hold for review, then admit. One refused part
-/// refuses the whole object, since parts cannot be removed from it.
-fn decide_marking_classes(
-    schema: &dyn Schema,
-    engine: &Engine,
-    units: &Units,
-    principal: &HubPrincipal,
-    context: &DecisionContext,
-) -> AdmissionDecision {
-    // Judge the classes separately, as the owner's hub did: a rule may not match a merged marking.
-    let Some(classes) = collect_marking_classes(schema, units) else {
-        let explanation = format!("more than {CLASSES_MAX} different markings");
-        return AdmissionDecision::Refuse(NotAcceptedReason::Marking, explanation);
-    };
-
-    let mut admission = AdmissionDecision::Admit;
-    for class in classes {
-        let decision = decide_class_admission(engine, &DecisionInput::admit(class, principal.clone(), context.clone()));
-        if matches!(decision, AdmissionDecision::Refuse(..)) {
-            return decision;
-        }
-
-        // Keep the first reason to hold it, but go on, because a later class may be refused.
-        if matches!(admission, AdmissionDecision::Admit) {
-            admission = decision;
-        }
-    }
-    admission
-}
-
-/// The distinct marking classes of the units. `None` if there are more than [`CLASSES_MAX`].
-fn collect_marking_classes(schema: &dyn Schema, units: &Units) -> Option<BTreeSet<MarkingClass>> {
-    let victims = Victims::of_in(schema, units);
-    let mut classes = BTreeSet::new();
-    for unit in units.iter() {
-        classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
-        if classes.len() > CLASSES_MAX {
-            return None;
-        }
-    }
-    Some(classes)
-}
-
-/// Asks the ingress policy about one marking class.
-fn decide_class_admission(engine: &Engine, input: &DecisionInput) -> AdmissionDecision {
-    let decision = engine.decide(input);
-    if decision.is_permit() {
-        return AdmissionDecision::Admit;
-    }
-
-    // Report the rule that refuses, in preference to one that asks for review.
-    let needs_review = decision.waits_for_review();
-    let explanation = match decision.rules.iter().find(|rule| needs_review || !rule.review) {
-        Some(rule) => format!("{}: {}", rule.id, rule.words),
-        None => String::new(),
-    };
-
-    if needs_review {
-        AdmissionDecision::Hold(NotAcceptedReason::Policy, explanation)
-    } else {
-        AdmissionDecision::Refuse(NotAcceptedReason::Policy, explanation)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_protocol::log::record::Opening;
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
@@ -197,12 +198,7 @@ impl<'a> IngestBatch<'a> {
 
             // It needs newer software, so try again after an upgrade. The sender gets its receipt only then.
             DecryptionOutcome::Unreadable(reason, opening) => {
-                if let Some(opening) = &opening {
-                    self.hide_predecessors_of_unreadable(received, opening)?;
-                }
-                let is_direct = received.arrival == ArrivalRoute::Delivered;
-                let retry = if is_direct { DeferredRetry::Delivery } else { DeferredRetry::Inbox };
-                defer_until_upgrade(self.ingest, &received.log, received.index, retry, &reason)?;
+                self.defer_unreadable(received, &reason, opening.as_ref())?;
                 IngestOutcome::Deferred
             }
 
@@ -241,6 +237,22 @@ impl<'a> IngestBatch<'a> {
             }
             DecryptionOutcome::Known | DecryptionOutcome::Erased => IngestOutcome::Known,
         })
+    }
+
+    /// Sets an envelope aside until an upgrade. If its record could be decrypted, it replaces earlier versions now.
+    fn defer_unreadable(
+        &mut self,
+        received: &ReceivedEnvelope,
+        reason: &str,
+        opening: Option<&Opening>,
+    ) -> Result<(), StoreError> {
+        if let Some(opening) = opening {
+            self.hide_predecessors_of_unreadable(received, opening)?;
+        }
+
+        let is_direct = received.arrival == ArrivalRoute::Delivered;
+        let retry = if is_direct { DeferredRetry::Delivery } else { DeferredRetry::Inbox };
+        defer_until_upgrade(self.ingest, &received.log, received.index, retry, reason)
     }
 
     fn store_contact_card(&self, log: &LogId, issued: UnixSeconds, card: &[u8]) -> Result<(), ReceiveError> {

@@ -300,7 +300,8 @@ fn classify_envelope_state(
     Ok(if is_stored { InboxItemState::Stored } else { InboxItemState::Missing(Box::new(header)) })
 }
 
-/// Whether an envelope needs an audience key that this hub lacks, and may still get.
+/// Has the store reopen the grant of an envelope's audience key. Returns whether this hub lacks that key, and may
+/// still get it.
 fn is_key_pending(
     ingest: &IngestService,
     log: &LogId,

@@ -9,6 +9,7 @@ mod checks;
 mod decrypted;
 mod error;
 mod inbox;
+mod ingress_policy;
 mod keys;
 mod open;
 mod origin;

@@ -24,7 +24,7 @@ pub(super) enum OriginCheckOutcome {
     Failed(String),
 }
 
-/// Verifies the origin that another hub claims for a view, if any.
+/// Verifies the origin that another hub claims for a view, if any, and drops the withdrawn copies that it replaces.
 pub(super) fn check_claimed_origin(
     ingest: &IngestService,
     record: &ObjectRecord,

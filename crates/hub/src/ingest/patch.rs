@@ -2,7 +2,7 @@
 
 use cresset_protocol::object::patch::Patch;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use zeroize::Zeroizing;
 
 use super::decrypted::DecryptionOutcome;
@@ -34,21 +34,27 @@ impl OpenedPatch {
         &self,
         ingest: &IngestService,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
-        let base = self.patch.base;
         for record in ingest.store.catalog.object_records(&self.object.uuid)? {
-            // This hub's own copy is at its RELEASE leaf, and serves as the base of an unredacted view.
-            let is_base = record.object.log == self.object.log
-                && record.object.version == base.version
-                && (record.object.index == base.index || record.origin == ingest.me);
-            if is_base
-                && !is_redacted_here(&record)
-                && let Some(payload) = ingest.catalog.payload_if_readable(&record.object)?
-                && let Some(whole) = self.patch.expand(&Zeroizing::new(payload))
-            {
+            if !self.is_usable_base(ingest, &record) {
+                continue;
+            }
+
+            let Some(payload) = ingest.catalog.payload_if_readable(&record.object)? else { continue };
+            if let Some(whole) = self.patch.expand(&Zeroizing::new(payload)) {
                 return Ok(Some(whole));
             }
         }
         Ok(None)
+    }
+
+    /// Whether a stored copy is the version that the patch applies to, with nothing erased from it.
+    fn is_usable_base(&self, ingest: &IngestService, record: &ObjectRecord) -> bool {
+        let base = self.patch.base;
+        let is_base_version = record.object.log == self.object.log && record.object.version == base.version;
+
+        // This hub's own copy is at its RELEASE leaf, and serves as the base of an unredacted view.
+        let is_base_view = record.object.index == base.index || record.origin == ingest.me;
+        is_base_version && is_base_view && !is_redacted_here(record)
     }
 
     /// Handles the envelope as if it held `whole`, which must be the patch's target.

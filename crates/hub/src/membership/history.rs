@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{GroupId, HubId, RosterVersion, UnixSeconds};
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::GroupDocument;
 
@@ -28,13 +29,9 @@ pub(super) fn collect_requests(chain: &RosterChain, groups: &BTreeMap<GroupId, G
 /// The grants for new members. Hubs that joined in the same version, with history from the same date, share one.
 fn collect_member_requests(chain: &RosterChain) -> Vec<HistoryRequest> {
     let current = chain.effective();
-    let rosters = chain.in_force();
 
     let mut admitted = BTreeMap::<_, BTreeSet<HubId>>::new();
-    for (previous, roster) in rosters.iter().zip(rosters.iter().skip(1)) {
-        if previous.hubs().is_empty() {
-            continue;
-        }
+    for (previous, roster) in list_roster_transitions(chain) {
         for grant in &current.extensions().history {
             if previous.hub(&grant.hub).is_none() && roster.hub(&grant.hub).is_some() {
                 admitted.entry((roster.version(), grant.from)).or_default().insert(grant.hub);
@@ -51,13 +48,9 @@ fn collect_group_requests(
     groups: &BTreeMap<GroupId, GroupDocument>,
 ) -> BTreeMap<GroupId, HistoryRequest> {
     let current = chain.effective();
-    let rosters = chain.in_force();
 
     let mut requests = BTreeMap::new();
-    for (previous, roster) in rosters.iter().zip(rosters.iter().skip(1)) {
-        if previous.hubs().is_empty() {
-            continue;
-        }
+    for (previous, roster) in list_roster_transitions(chain) {
         let version = roster.version();
         let named = roster.extensions().history_groups.iter().filter(|id| previous.group(id).is_some());
         for group in named.filter_map(|id| groups.get(id)) {
@@ -67,4 +60,11 @@ fn collect_group_requests(
         }
     }
     requests
+}
+
+/// Each roster that was in force and listed any hubs, with its successor.
+fn list_roster_transitions(chain: &RosterChain) -> Vec<(&VerifiedRoster, &VerifiedRoster)> {
+    let rosters: Vec<&VerifiedRoster> = chain.in_force().into_iter().map(|roster| &**roster).collect();
+    let pairs = rosters.iter().copied().zip(rosters.iter().copied().skip(1));
+    pairs.filter(|(previous, _)| !previous.hubs().is_empty()).collect()
 }

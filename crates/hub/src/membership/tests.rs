@@ -309,9 +309,11 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     let later = std::iter::successors(Some(after(&scene.listed)), |body| Some(after(body)));
     let later: Vec<_> = later.take(ROSTERS_PER_MESSAGE_MAX).map(|body| scene.sign_roster(&body)).collect();
     membership.verify_and_apply_rosters(&later, NOW).unwrap();
-    assert!(membership.next_rosters(RosterVersion(1)) == later);
+    let page = membership.next_rosters(RosterVersion(1));
+    assert!(page == later);
     let all = membership.rosters_after(RosterVersion(0));
-    assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && membership.next_rosters(RosterVersion(0)) == all[..all.len() - 1]);
+    let page = membership.next_rosters(RosterVersion(0));
+    assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && page == all[..all.len() - 1]);
 }
 
 /// After a network split, the other side sends its whole chain. The conflicting roster counts although its successor is rejected.

@@ -113,7 +113,7 @@ impl MissedUpdateService {
 
         loop {
             self.publisher.log().urgency.wait_for_urgent_work().await;
-            match cresset_tasks::block_in_place(|| self.run_step()) {
+            match cresset_tasks::block_in_place(|| self.queue_and_send_next_page()) {
                 Ok(true) => tokio::task::yield_now().await,
 
                 // Nothing is due until a hub returns or an object changes.
@@ -130,7 +130,7 @@ impl MissedUpdateService {
     }
 
     /// Does one step of the background work, and returns whether more is due. After an error the step must be repeated.
-    pub fn run_step(&self) -> Result<bool, ServiceError> {
+    pub fn queue_and_send_next_page(&self) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
         resend::record_upgrade_point(publisher)?;
@@ -179,7 +179,8 @@ impl MissedUpdateService {
         Ok(true)
     }
 
-    /// Fails unless this hub may release, and its catalog shows every version and withdrawal in its log.
+    /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, its catalog
+    /// shows every version in its log, and the membership is still `snapshot`.
     fn check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
         publisher.object_locks().wait_for_current();

@@ -58,7 +58,7 @@ async fn edition(hub: &TestHub, first: usize) -> PublishedObject {
 
 /// Does the background work, and returns what is still owed.
 fn settle(hub: &HubServices) -> Vec<(String, usize, MissedUpdatesState)> {
-    while block_in_place(|| hub.missed.run_step()).unwrap() {}
+    while block_in_place(|| hub.missed.queue_and_send_next_page()).unwrap() {}
     hub.missed.report().unwrap().into_iter().map(|missed| (missed.country, missed.count, missed.state)).collect()
 }
 

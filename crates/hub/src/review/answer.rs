@@ -179,14 +179,23 @@ fn add_label(
         Err(error) => error,
     };
 
-    let takes_label = || format.summarise(native).is_ok_and(|all| all.iter().all(|object| object.takes_label(tlp)));
     if error == CorrectionError::Unsupported
-        && takes_label()
-        && let Ok(native) = format.amend(native.to_vec(), &[Amendment { label: Some(tlp), ..Amendment::default() }])
+        && let Some(amended) = amend_with_label(format, native, tlp)
     {
-        return Ok(Some(CorrectedDocument { native, at_the_source: format!("label it {tlp}") }));
+        return Ok(Some(amended));
     }
+
     if has_signs { Ok(None) } else { Err(error.into()) }
+}
+
+/// Labels a document whose format has no corrections. `None` unless all its objects take the label.
+fn amend_with_label(format: &dyn Format, native: &[u8], tlp: Tlp) -> Option<CorrectedDocument> {
+    if !format.summarise(native).ok()?.iter().all(|object| object.takes_label(tlp)) {
+        return None;
+    }
+
+    let native = format.amend(native.to_vec(), &[Amendment { label: Some(tlp), ..Amendment::default() }]).ok()?;
+    Some(CorrectedDocument { native, at_the_source: format!("label it {tlp}") })
 }
 
 /// Records a reviewer's answer on whom some identifiers belong to, for example that these addresses are victims'.

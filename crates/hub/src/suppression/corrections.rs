@@ -97,16 +97,13 @@ impl SuppressionService {
     ) -> Result<Option<Successor<'r>>, StoreError> {
         for record in stored {
             let version = record.object.version;
-            // Skip versions that are not later, are destroyed (no key), or have only one part (unit). That is a
-            // mere notice that the object is no longer shared with this hub.
-            if version <= newest.version || record.data_key.is_none() || record.units <= 1 {
+            // A single part (unit) is a mere notice that the object is no longer shared with this hub.
+            let has_content = record.data_key.is_some() && record.units > 1;
+            if version <= newest.version || !has_content {
                 continue;
             }
 
-            // The known correction stands if it is an earlier version, or the same one with at least as many units.
-            if let Some(known) = &newest.correction
-                && (known.version, Reverse(known.units)) <= (version, Reverse(record.units))
-            {
+            if !improves_on_known_correction(record, newest) {
                 break;
             }
             let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
@@ -184,6 +181,12 @@ impl SuppressionService {
         }
         Ok(true)
     }
+}
+
+/// Whether a copy is an earlier version than the known correction, or a fuller view of the same one.
+fn improves_on_known_correction(record: &ObjectRecord, withdrawn: &WithdrawnVersionDigests) -> bool {
+    let Some(known) = &withdrawn.correction else { return true };
+    (record.object.version, Reverse(record.units)) < (known.version, Reverse(known.units))
 }
 
 impl Successor<'_> {

@@ -233,25 +233,33 @@ impl SubjectValueMatcher {
 impl SpellingContext {
     /// Whether a spelling between these tokens counts as a match.
     fn allows_match_between(self, behind: &[Option<Token>; 2], tail: &[Token]) -> bool {
-        let joiner = match behind {
-            [Some(word), Some(joiner)] if (word.kind, joiner.kind) == (TokenKind::Word, TokenKind::Joiner) => {
-                Some(joiner.text.as_str())
-            }
-            _ => None,
-        };
-
-        let joined = tail.iter().take_while(|token| token.kind != TokenKind::Separator);
-        let last_word = joined.filter(|token| token.kind == TokenKind::Word).last();
-        let is_joined = tail.first().is_some_and(|next| next.kind == TokenKind::Joiner) && last_word.is_some();
+        let joiner = find_preceding_joiner(behind);
+        let last_word = find_last_joined_word(tail);
 
         // In `mail_ann@x.example_2026.eml` the underscores separate. `jo.ann@x.example.eml` is about somebody else.
-        let is_file_name = is_joined && last_word.is_some_and(|word| is_file_extension(&word.text));
-        match self {
-            Self::Anywhere => true,
-            Self::Mailbox if !is_joined => joiner.is_none(),
-            Self::Mailbox | Self::FileName => is_file_name && joiner != Some("."),
+        match (self, last_word) {
+            (Self::Anywhere, _) => true,
+            (Self::Mailbox, None) => joiner.is_none(),
+            (Self::FileName, None) => false,
+            (Self::Mailbox | Self::FileName, Some(word)) => is_file_extension(&word.text) && joiner != Some("."),
         }
     }
+}
+
+/// The joiner, such as `.` or `_`, that attaches a match to the word before it.
+fn find_preceding_joiner(behind: &[Option<Token>; 2]) -> Option<&str> {
+    let [Some(word), Some(joiner)] = behind else { return None };
+    (word.kind == TokenKind::Word && joiner.kind == TokenKind::Joiner).then_some(joiner.text.as_str())
+}
+
+/// The last of the words that are attached to the end of a match, up to the next separator.
+fn find_last_joined_word(tail: &[Token]) -> Option<&Token> {
+    if tail.first()?.kind != TokenKind::Joiner {
+        return None;
+    }
+
+    let joined = tail.iter().take_while(|token| token.kind != TokenKind::Separator);
+    joined.filter(|token| token.kind == TokenKind::Word).last()
 }
 
 fn path_names(field: &Attribute) -> impl Iterator<Item = &str> {
@@ -333,9 +341,10 @@ mod tests {
         for (value, text, expected) in cases {
             assert_eq!(SubjectValueMatcher::new(value).unwrap().is_in_text(text), expected, "{value} in {text}");
         }
-        assert!(
-            [" ab ", "...", &"a".repeat(CHARS_MAX + 1)].iter().all(|value| SubjectValueMatcher::new(value).is_err())
-        );
+        for value in [" ab ", "...", &"a".repeat(CHARS_MAX + 1)] {
+            let Err(error) = SubjectValueMatcher::new(value) else { panic!("accepted `{value}`") };
+            assert_eq!(error.message, "the value must have 3 to 512 characters, with a letter or digit among them");
+        }
         assert!(SubjectValueMatcher::new(&"ſ.".repeat(CHARS_MAX / 2)).is_ok());
     }
 

@@ -4,8 +4,10 @@
 //! back. A backup directory has a copy as of its newest backup, for a restore on another machine.
 
 mod backup;
+mod cause;
 mod corrections;
 mod entry;
+mod hits;
 mod journal;
 mod key;
 mod list;
@@ -31,10 +33,11 @@ use crate::error::ServiceError;
 use crate::log::LocalLog;
 
 pub use backup::{copy_to_backups, merge_from_backups};
+pub use cause::{SuppressionCause, SuppressionMatch};
 pub(crate) use key::SuppressionKey;
 pub use matcher::SubjectValueMatcher;
 pub(crate) use screening::ScreeningContext;
-pub use screening::{SuppressionCause, SuppressionMatch, SuppressionScreener};
+pub use screening::SuppressionScreener;
 pub(crate) use withdrawn::pending_rows;
 
 const ENTRY: &str = "suppression/entry/";
@@ -168,12 +171,8 @@ impl SuppressionService {
     fn store_entries(&self, mut changes: Vec<(String, SuppressedContent)>) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         while !changes.is_empty() {
-            let entry = |(name, content): (String, SuppressedContent)| {
-                let after_last = self.list.read().get(&name).map_or(0, |known| known.changed.saturating_add(1));
-                SuppressionEntry { name, changed: after_last.max(self.log.now().0), content }
-            };
-            let entries: Vec<SuppressionEntry> = changes.into_iter().map(entry).collect();
-
+            let entries: Vec<_> =
+                changes.into_iter().map(|(name, content)| self.build_dated_entry(name, content)).collect();
             self.catalog.store.cursors.change_cursors(entries.iter().map(encode_row))?;
             journal.append(&entries);
 
@@ -185,6 +184,12 @@ impl SuppressionService {
             }
         }
         Ok(())
+    }
+
+    /// Builds an entry that is dated now, or later if that is needed to outrank the one that it replaces.
+    fn build_dated_entry(&self, name: String, content: SuppressedContent) -> SuppressionEntry {
+        let after_last = self.list.read().get(&name).map_or(0, |known| known.changed.saturating_add(1));
+        SuppressionEntry { name, changed: after_last.max(self.log.now().0), content }
     }
 }
 

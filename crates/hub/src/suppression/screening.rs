@@ -6,68 +6,25 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cresset_interop::feed::FEED_TAG;
-use cresset_interop::fingerprint::{self, Fingerprint};
+use cresset_interop::fingerprint;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::cti::{CtiObject, PathStep, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
-use thiserror::Error;
 
 use super::SuppressionService;
+use super::cause::{SuppressionCause, SuppressionMatch};
 use super::entry::WithdrawnVersionDigests;
+use super::hits::{DigestMatch, ScreenedObject, group_by_version, is_refused_part, record_if_listed};
 use super::key::KeyedDigest;
 use super::list::SuppressionIndex;
-use crate::catalog::{Query, SearchTerm};
+use super::matcher::SubjectValueMatcher;
+use crate::catalog::Query;
 
 /// Served objects that are opened to find one element or value.
 const CANDIDATES_MAX: usize = 8;
-
-/// Why an object must not be published.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SuppressionMatch {
-    /// The kind of suppressed content.
-    pub cause: SuppressionCause,
-    /// The position and type of the first matching unit, or `None` if the whole object matches.
-    pub unit: Option<(usize, String)>,
-}
-
-/// The kind of suppressed content in an object. No message quotes a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum SuppressionCause {
-    /// A value of a data subject.
-    #[error("it has a value that was erased or corrected here for a data subject")]
-    Erased,
-    /// Content of a withdrawn version.
-    #[error("version {version} of object `{}` was withdrawn, and this has its content again", object.hyphenated())]
-    Withdrawn {
-        /// The withdrawn object.
-        object: ObjectUuid,
-        /// Its version.
-        version: ObjectVersion,
-    },
-    /// Like `Withdrawn`, for an API client that must not learn the withdrawn object's UUID. The service log names it.
-    #[error("an object was withdrawn, and this has its content again")]
-    WithdrawnUnnamed,
-}
-
-impl SuppressionCause {
-    /// What the sender can do.
-    pub fn remedy(&self) -> String {
-        let command = match self {
-            Self::Erased => "subject allow VALUE".to_owned(),
-            Self::Withdrawn { object, .. } => format!("withdrawals allow {}", object.hyphenated()),
-            Self::WithdrawnUnnamed => "withdrawals allow UUID".to_owned(),
-        };
-        format!("correct it at its source, or let an operator run `cresset {command} --reason TEXT`")
-    }
-
-    /// The cause with its remedy, for a client that gets one line.
-    pub fn format_with_remedy(&self) -> String {
-        format!("{self}; {}", self.remedy())
-    }
-}
 
 /// How an object reaches the hub.
 #[derive(Clone, Copy)]
@@ -90,49 +47,6 @@ pub struct SuppressionScreener<'s> {
     served: HashMap<KeyedDigest, Tlp>,
 }
 
-struct DigestMatch {
-    /// `None` for the object as a whole.
-    source: Option<(usize, Fingerprint)>,
-    tlp: Tlp,
-}
-
-impl DigestMatch {
-    /// Whether it is a value, such as a domain, that other sources find by themselves.
-    fn is_technical_value(&self) -> bool {
-        matches!(self.source, Some((_, Fingerprint::Value { is_personal: false, .. })))
-    }
-
-    fn is_observation(&self) -> bool {
-        matches!(self.source, Some((_, Fingerprint::Observation { .. })))
-    }
-
-    /// The term by which the catalog finds this part. It can be searched for elements and values, but not for text.
-    fn to_search_term(&self) -> Option<SearchTerm> {
-        let (_, fingerprint) = self.source.as_ref()?;
-        match fingerprint {
-            Fingerprint::Version { element, .. } | Fingerprint::Element { element, .. } => {
-                Some(SearchTerm::Element(*element))
-            }
-            Fingerprint::Observation { value, .. } | Fingerprint::Value { value, .. } => {
-                Some(SearchTerm::Exact(value.clone()))
-            }
-            Fingerprint::Text(_) => None,
-        }
-    }
-}
-
-/// An object that has digests in common with withdrawn versions.
-struct ScreenedObject<'a> {
-    object: &'a CtiObject,
-    schema: &'a dyn Schema,
-    by_operator: bool,
-    /// Whether its source has numbered it, rather than this hub.
-    has_source_version: bool,
-    is_edition: bool,
-    /// Computed only if it is compared as a whole.
-    details: OnceCell<HashSet<KeyedDigest>>,
-}
-
 /// Withdrawn content in an object.
 struct ReturnedContent {
     /// The position of the unit that has it. `None` if the object matches as a whole.
@@ -141,29 +55,6 @@ struct ReturnedContent {
 
 impl ReturnedContent {
     const WHOLE_OBJECT: Self = Self { unit: None };
-}
-
-impl ScreenedObject<'_> {
-    /// Whether this hub withdrew a version of this very object.
-    fn is_same_object(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
-        withdrawn.is_own && withdrawn.object == self.object.uuid
-    }
-
-    /// Whether this is a feed, and something else was withdrawn for personal data.
-    fn is_other_feed(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
-        self.is_edition && !self.is_same_object(withdrawn) && withdrawn.is_personal_data_withdrawal()
-    }
-
-    /// Whether it may be a copy of the newest withdrawn version, and has all of that one's content.
-    fn may_be_copy_of(&self, withdrawn: &WithdrawnVersionDigests, hits: &[(KeyedDigest, &DigestMatch)]) -> bool {
-        let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
-        if !withdrawn.is_newest || shared != withdrawn.content.len() {
-            return false;
-        }
-
-        let is_comparable = withdrawn.is_personal_data_withdrawal() || !self.has_source_version;
-        self.is_same_object(withdrawn) || (shared > 0 && is_comparable && !self.is_other_feed(withdrawn))
-    }
 }
 
 impl SuppressionService {
@@ -249,7 +140,6 @@ impl SuppressionScreener<'_> {
     /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
     fn find_unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
         let matcher = self.service.suppressed_values();
-        let catalog = &self.service.catalog;
         if matcher.is_empty() {
             return Ok(None);
         }
@@ -260,13 +150,26 @@ impl SuppressionScreener<'_> {
             return Ok(None);
         }
 
+        let served = self.find_served_values(&matcher, &object.uuid)?;
+        Ok(found.find(|(_, digests)| !digests.is_subset(&served)).map(|(position, _)| position))
+    }
+
+    /// The digests of the matcher's values that the current version of this hub's own object still has.
+    fn find_served_values(
+        &self,
+        matcher: &SubjectValueMatcher,
+        uuid: &ObjectUuid,
+    ) -> Result<BTreeSet<KeyedDigest>, StoreError> {
+        let catalog = &self.service.catalog;
         let mut served = BTreeSet::new();
-        if let Some(record) = catalog.current_version(&object.uuid)?.live().filter(|record| record.origin == catalog.me)
+        if let Some(record) = catalog.current_version(uuid)?.live().filter(|record| record.origin == catalog.me)
             && let Some(view) = catalog.open_if_readable(&record.object)?
         {
-            view.units().iter().for_each(|unit| served.extend(matcher.find_digests_in_unit(&unit)));
+            for unit in view.units().iter() {
+                served.extend(matcher.find_digests_in_unit(&unit));
+            }
         }
-        Ok(found.find(|(_, digests)| !digests.is_subset(&served)).map(|(position, _)| position))
+        Ok(served)
     }
 
     /// Checks whether an object would bring back withdrawn content, as when a feed sends a deleted event again.
@@ -287,7 +190,7 @@ impl SuppressionScreener<'_> {
             return Ok(None);
         }
 
-        // A shared digest is no proof yet. The verdict also depends on who numbered the version, whether it is a
+        // A shared digest is not a proof yet. The verdict also depends on who numbered the version, whether it is a
         // feed's list (an edition), and whether a person publishes it.
         let has_source_version = (arrival.has_stated_version)()?;
         let is_edition = !has_source_version && has_feed_tag(object);
@@ -497,53 +400,6 @@ impl SuppressionScreener<'_> {
         }
         Ok(())
     }
-}
-
-/// Adds a digest to `hits` if it is on the list. Of two occurrences, the one with the less restrictive TLP stays.
-fn record_if_listed(
-    list: &SuppressionIndex,
-    hits: &mut BTreeMap<KeyedDigest, DigestMatch>,
-    digest: KeyedDigest,
-    hit: DigestMatch,
-) {
-    let is_listed = list.positions_with_digest(digest).next().is_some();
-    if is_listed && hits.get(&digest).is_none_or(|known| hit.tlp < known.tlp) {
-        hits.insert(digest, hit);
-    }
-}
-
-/// Whether a part of a withdrawn version is refused by itself, provided that nothing serves it any more.
-fn is_refused_part(
-    withdrawn: &WithdrawnVersionDigests,
-    digest: &KeyedDigest,
-    hit: &DigestMatch,
-    is_correction: bool,
-) -> bool {
-    let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();
-    let Some(correction) = &withdrawn.correction else { return is_identity };
-
-    // The owner's next version kept this part, so it was not the reason.
-    if correction.left_out.binary_search(digest).is_err() {
-        return false;
-    }
-
-    // An inexact correction may have dropped a value such as a domain for ordinary reasons.
-    let is_content = withdrawn.content.binary_search(digest).is_ok();
-    is_identity || (is_content && (correction.is_exact || !hit.is_technical_value()))
-}
-
-/// Groups hits by the list position of each withdrawn version that has their digest.
-fn group_by_version<'h>(
-    list: &SuppressionIndex,
-    hits: &'h BTreeMap<KeyedDigest, DigestMatch>,
-) -> BTreeMap<usize, Vec<(KeyedDigest, &'h DigestMatch)>> {
-    let mut by_version = BTreeMap::<usize, Vec<_>>::new();
-    for (digest, hit) in hits {
-        for position in list.positions_with_digest(*digest) {
-            by_version.entry(position).or_default().push((*digest, hit));
-        }
-    }
-    by_version
 }
 
 fn has_feed_tag(object: &CtiObject) -> bool {

@@ -99,11 +99,7 @@ fn build_announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcem
 
     let may_deliver = sync.log.may_deliver();
     let inline = choose_inline(flush.first, &flush.entries, |_, entry| {
-        let header = EnvelopeHeader::from_wire(entry.header.as_ref()?, &sync.log.consortium, &sync.log.id).ok()?;
-        if !may_deliver || !may_gossip(&sync.log, header.terms().relay) {
-            return None;
-        }
-        sync.store.envelopes.envelope(&header.digest()).ok().flatten()
+        if may_deliver { load_gossipable_envelope(sync, entry.header.as_ref()?) } else { None }
     });
 
     is_known.then_some(Announcement {
@@ -114,4 +110,13 @@ fn build_announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcem
         entries: flush.entries,
         inline,
     })
+}
+
+/// The envelope with this encoded header, if it is stored and may travel in an announcement.
+fn load_gossipable_envelope(sync: &Replicator, wire_header: &[u8]) -> Option<Vec<u8>> {
+    let header = EnvelopeHeader::from_wire(wire_header, &sync.log.consortium, &sync.log.id).ok()?;
+    if !may_gossip(&sync.log, header.terms().relay) {
+        return None;
+    }
+    sync.store.envelopes.envelope(&header.digest()).ok().flatten()
 }

@@ -157,18 +157,30 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         return Ok(());
     }
 
-    // Encrypt the card for those hubs, a few in each envelope. `false` means that the entries are not urgent.
-    let maker = sync.log.leaf_maker(false);
+    // Log and queue the envelopes, destroy the replaced ones, and store the new state.
+    let leaves = build_and_record_card_leaves(sync, &snapshot, &card, &lacking, &mut next)?;
+    commit_card_leaves(sync, leaves, previous, &next)
+}
+
+/// Encrypts a card for `hubs`, a few in each envelope, and adds the hubs and the envelopes to `state`.
+fn build_and_record_card_leaves(
+    sync: &Replicator,
+    snapshot: &MembershipSnapshot,
+    card: &StoredContacts,
+    hubs: &[HubId],
+    state: &mut ContactCardDeliveryState,
+) -> Result<Vec<NewLeaf>, ContactsError> {
+    let is_urgent = false;
+    let maker = sync.log.leaf_maker(is_urgent);
+
     let mut leaves = Vec::new();
-    for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
-        let (header, leaf) = build_card_leaf(&maker, &snapshot, &card, hubs)?;
-        next.envelopes.push(header);
+    for chunk in hubs.chunks(HUBS_PER_ENVELOPE) {
+        let (header, leaf) = build_card_leaf(&maker, snapshot, card, chunk)?;
+        state.envelopes.push(header);
         leaves.push(leaf);
     }
-    next.to.extend(lacking);
-
-    // Log and queue the envelopes, destroy the replaced ones, and store the new state.
-    commit_card_leaves(sync, leaves, previous, &next)
+    state.to.extend(hubs);
+    Ok(leaves)
 }
 
 /// Issues an old card again, because recipients destroy one that is not renewed. Also corrects a date in the future.

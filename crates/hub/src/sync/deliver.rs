@@ -365,13 +365,8 @@ fn ingest_delivery(
 ) -> Result<DeliveryAck, RequestRejection> {
     let DeliveryHead { log, index, leaf, .. } = delivery.head;
 
-    // Hubs keep encrypted backups for each other. If this may be one for us to keep, copy the bytes now, because
-    // the next step consumes them.
-    let mut backup = None;
-    if opening_backup::may_be_backup(&header) && opening_backup::backup_hubs_for_log(&sync.log, &log).contains(&sync.me)
-    {
-        backup = Some((header.digest(), opening_backup::to_stored_bytes(&header, &delivery.envelope)));
-    }
+    // Copy a backup now, because the next step consumes its bytes.
+    let backup = copy_if_backup_to_keep(sync, &log, &header, &delivery.envelope);
 
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
@@ -398,6 +393,18 @@ fn ingest_delivery(
             Err(if error.is_permanent() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })
         }
     }
+}
+
+/// The digest and stored form of an envelope, if it may be a backup that this hub keeps for the owner of `log`.
+fn copy_if_backup_to_keep(
+    sync: &Replicator,
+    log: &LogId,
+    header: &EnvelopeHeader,
+    body: &[u8],
+) -> Option<(HeaderDigest, Vec<u8>)> {
+    let is_to_keep =
+        opening_backup::may_be_backup(header) && opening_backup::backup_hubs_for_log(&sync.log, log).contains(&sync.me);
+    is_to_keep.then(|| (header.digest(), opening_backup::to_stored_bytes(header, body)))
 }
 
 /// Stores a backup that this hub keeps for the owner of `log`.

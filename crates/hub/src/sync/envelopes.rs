@@ -9,6 +9,7 @@ use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use cresset_protocol::limits::ENVELOPE_RANGE_BYTES_MAX;
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::sync::envelope_queue::{
     EnvelopeQueue, EnvelopeRequest, LeafPosition, QueueInput, WantedEnvelope,
 };
@@ -75,8 +76,8 @@ impl EnvelopeFetcher {
             // Wait for new work, a peer's response, or the retry timer.
             tokio::select! {
                 Some(next) = inputs.recv() => fetcher.apply_inputs(next),
-                Some(response) = responses.recv() => block_in_place(|| fetcher.handle_response(response)),
-                _ = tick.tick(), if has_inbox => block_in_place(|| fetcher.handle_tick()),
+                Some(response) = responses.recv() => block_in_place(|| fetcher.ingest_response_and_refill(response)),
+                _ = tick.tick(), if has_inbox => block_in_place(|| fetcher.poll_inbox_and_report_backlog()),
             }
 
             // Batch the inputs that arrived meanwhile into the next requests.
@@ -109,7 +110,7 @@ impl EnvelopeFetcher {
         }
     }
 
-    fn handle_response(&mut self, EnvelopeFetchResponse { request, bodies }: EnvelopeFetchResponse) {
+    fn ingest_response_and_refill(&mut self, EnvelopeFetchResponse { request, bodies }: EnvelopeFetchResponse) {
         let mut fetched = Vec::new();
         for (envelope, body) in request.envelopes.iter().zip(bodies) {
             if let Some(body) = body {
@@ -149,7 +150,7 @@ impl EnvelopeFetcher {
         Ok(())
     }
 
-    fn handle_tick(&mut self) {
+    fn poll_inbox_and_report_backlog(&mut self) {
         self.ticks += 1;
         if self.queue.len() < REFILL_BELOW || self.ticks >= TICKS_WHILE_BUSY {
             self.ticks = 0;
@@ -207,13 +208,7 @@ impl EnvelopeFetcher {
 
 /// Pairs each fetched body with its header in the mirrored log, by which it is judged. Drops those without one.
 fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Vec<ReceivedEnvelope> {
-    // Read the entries one log at a time.
-    let mut entries = Vec::with_capacity(fetched.len());
-    for same_log in fetched.chunk_by(|(leaf, _), (next, _)| leaf.log == next.log) {
-        let Some((first, _)) = same_log.first() else { continue };
-        let indexes: Vec<LeafIndex> = same_log.iter().map(|(leaf, _)| leaf.index).collect();
-        entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
-    }
+    let entries = load_fetched_entries(sync, &fetched);
 
     let mut batch = Vec::with_capacity(fetched.len());
     for (entry, (LeafPosition { log, index }, body)) in entries.into_iter().zip(fetched) {
@@ -225,6 +220,17 @@ fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledB
         }
     }
     batch
+}
+
+/// The log entry of each fetched body, in order, read one log at a time. An unreadable entry is `None`.
+fn load_fetched_entries(sync: &Replicator, fetched: &[(LeafPosition, SpooledBytes)]) -> Vec<Option<Entry>> {
+    let mut entries = Vec::with_capacity(fetched.len());
+    for same_log in fetched.chunk_by(|(leaf, _), (next, _)| leaf.log == next.log) {
+        let Some((first, _)) = same_log.first() else { continue };
+        let indexes: Vec<LeafIndex> = same_log.iter().map(|(leaf, _)| leaf.index).collect();
+        entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
+    }
+    entries
 }
 
 /// Verifies, decrypts and stores a batch of envelopes (encrypted objects) from peers. Returns the log positions of

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{LogId, TreeSize, UnixSeconds};
 use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SHARE_BYTES_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_STATEMENTS_MAX};
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
@@ -58,27 +59,37 @@ impl LoggedHeads {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
     fn ingest_next_heads_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
         let size = sync.store.logs.log_size(&sync.log.id)?;
-        let continues = self.frontier.size() <= size
-            && sync.store.logs.tree(&sync.log.id)?.frontier_at(self.frontier.size())? == self.frontier;
-        if !continues {
+        if !self.is_prefix_of_log(sync, size)? {
             *self = Self::default();
         }
 
         let at = self.frontier.size().0;
         let entries = sync.store.logs.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         for entry in &entries {
-            self.frontier.append(entry.leaf.hash());
-            if entry.leaf.kind == LeafKind::Heads
-                && let Some(opening) = &entry.opening
-                && let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share)
-            {
-                for head in share.heads {
-                    self.table.advance(head);
-                }
-            }
+            self.add_entry(&sync.log.id, entry);
         }
 
         Ok(!entries.is_empty() && self.frontier.size() < size)
+    }
+
+    /// Whether the leaves read so far still begin the local log, which now has this `size`.
+    fn is_prefix_of_log(&self, sync: &Replicator, size: TreeSize) -> Result<bool, StoreError> {
+        let read = self.frontier.size();
+        Ok(read <= size && sync.store.logs.tree(&sync.log.id)?.frontier_at(read)? == self.frontier)
+    }
+
+    /// Extends the prefix by the next entry of `log`, and takes over its heads if it is a HEADS leaf.
+    fn add_entry(&mut self, log: &LogId, entry: &Entry) {
+        self.frontier.append(entry.leaf.hash());
+
+        if entry.leaf.kind == LeafKind::Heads
+            && let Some(opening) = &entry.opening
+            && let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, log, &opening.share)
+        {
+            for head in share.heads {
+                self.table.advance(head);
+            }
+        }
     }
 }
 

@@ -104,14 +104,16 @@ pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
         // Each sending hub's log has its own worker, so that a slow hub delays only its own patches. Wake those
         // that have work, starting them on first use.
         for log in logs {
-            let wake = workers.entry(log).or_insert_with(|| {
-                let wake = Arc::new(Notify::new());
-                tasks.spawn_boxed(expander.clone().run_for_log(log, wake.clone()));
-                wake
-            });
-            wake.notify_one();
+            workers.entry(log).or_insert_with(|| spawn_worker(&expander, log, &mut tasks)).notify_one();
         }
     }
+}
+
+/// Starts the task that expands the patches of `log`, and returns the signal that wakes it.
+fn spawn_worker(expander: &Arc<PatchExpander>, log: LogId, tasks: &mut JoinSet<()>) -> Arc<Notify> {
+    let wake = Arc::new(Notify::new());
+    tasks.spawn_boxed(expander.clone().run_for_log(log, wake.clone()));
+    wake
 }
 
 impl PatchExpander {
@@ -212,10 +214,7 @@ impl PatchExpander {
             return Ok(false);
         }
 
-        // If the base is in the inbox, the list of content still to be fetched, give it a little time to arrive.
-        if seconds_waited(waiting, sync.log.now()) < BASE_WAIT_S
-            && block_in_place(|| sync.store.queues.inbox_entry(&log, opened.patch.base.index))?.is_some()
-        {
+        if should_wait_for_base(sync, waiting, &opened)? {
             return Err(AttemptError::BasePending);
         }
 
@@ -229,6 +228,15 @@ impl PatchExpander {
         block_in_place(|| admit_whole_view(sync, opened, whole))?;
         Ok(true)
     }
+}
+
+/// Whether the base of a patch is still in the inbox, and has some time left to arrive.
+fn should_wait_for_base(sync: &Replicator, waiting: &WaitingPatch, opened: &OpenedPatch) -> Result<bool, StoreError> {
+    if seconds_waited(waiting, sync.log.now()) >= BASE_WAIT_S {
+        return Ok(false);
+    }
+    let base = block_in_place(|| sync.store.queues.inbox_entry(&waiting.object.log, opened.patch.base.index))?;
+    Ok(base.is_some())
 }
 
 fn open_patch(sync: &Replicator, object: ObjectRef) -> Result<Option<OpenedPatch>, ReceiveError> {

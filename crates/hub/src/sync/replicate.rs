@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_crypto::Verifier;
-use cresset_network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
+use cresset_network::{EntriesRequest, NetworkEvent, NetworkHandle, PathRequest, RequestError};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{CheckedEntry, Entry};
 use cresset_protocol::log::evidence::EvidenceShare;
@@ -91,7 +91,7 @@ impl ReplicationTask {
                     let directory = changes.borrow_and_update().directory.clone();
                     self.step_engine(SyncEngineInput::Directory(directory)).await;
                 }
-                _ = tick.tick() => self.handle_tick().await,
+                _ = tick.tick() => self.run_periodic_maintenance().await,
             }
         }
     }
@@ -130,7 +130,7 @@ impl ReplicationTask {
         }
     }
 
-    async fn handle_tick(&mut self) {
+    async fn run_periodic_maintenance(&mut self) {
         cresset_tasks::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
         self.step_engine(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
@@ -359,16 +359,7 @@ impl ReplicationTask {
         let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {
             let request = EntriesRequest { log, from, to, head };
-            let fetched: Result<(), RequestError> = async {
-                let mut packages = network.fetch_entries(hub, request).await?;
-                while let Some(bytes) = packages.next().await? {
-                    let _ = arrived.send(SyncEngineInput::Package { from: hub, log, bytes }).await;
-                }
-                Ok(())
-            }
-            .await;
-
-            if let Err(error) = fetched {
+            if let Err(error) = forward_entry_packages(&network, hub, request, &arrived).await {
                 tracing::debug!(%hub, %log, %error, "a fetch of entries ended early");
             }
             let _ = arrived.send(SyncEngineInput::FetchEnded { from: hub, log }).await;
@@ -403,6 +394,21 @@ impl ReplicationTask {
             }
         }
     }
+}
+
+/// Fetches log entries from `hub`, and passes each package on to the engine as it arrives.
+async fn forward_entry_packages(
+    network: &NetworkHandle,
+    hub: HubId,
+    request: EntriesRequest,
+    engine_inputs: &mpsc::Sender<SyncEngineInput>,
+) -> Result<(), RequestError> {
+    let log = request.log;
+    let mut packages = network.fetch_entries(hub, request).await?;
+    while let Some(bytes) = packages.next().await? {
+        let _ = engine_inputs.send(SyncEngineInput::Package { from: hub, log, bytes }).await;
+    }
+    Ok(())
 }
 
 fn load_engine(sync: &Replicator) -> Result<SyncEngine, StoreError> {

@@ -138,7 +138,6 @@ impl RosterPusher {
     /// Exchanges missing rosters, starting at the last version that both should have, so that a conflict there is
     /// found.
     async fn exchange_rosters(&self, peer_version: RosterVersion) -> Result<(), RequestError> {
-        let network = &self.sync.network;
         let membership = &self.sync.membership;
         let own_version = membership.snapshot().roster.version();
         let start_after = RosterVersion(peer_version.min(own_version).0.saturating_sub(1));
@@ -149,15 +148,20 @@ impl RosterPusher {
             self.push_rosters_after(start_after).await?;
         }
 
-        if peer_version >= own_version
-            && let RosterResponse::Rosters(rosters) =
-                network.roster(self.hub, RosterRequest::After(start_after)).await?
-            && let Err(error) =
-                cresset_tasks::block_in_place(|| membership.verify_and_apply_rosters(&rosters, self.sync.log.now()))
-        {
-            tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
+        if peer_version >= own_version {
+            let response = self.sync.network.roster(self.hub, RosterRequest::After(start_after)).await?;
+            self.accept_peer_rosters(response);
         }
         Ok(())
+    }
+
+    /// Verifies the rosters in the peer's response, and puts them in force. A refusal is only logged.
+    fn accept_peer_rosters(&self, response: RosterResponse) {
+        let RosterResponse::Rosters(rosters) = response else { return };
+        let accept = || self.sync.membership.verify_and_apply_rosters(&rosters, self.sync.log.now());
+        if let Err(error) = cresset_tasks::block_in_place(accept) {
+            tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
+        }
     }
 
     /// Pushes the rosters after `version`, and goes on if the peer finds that one does not verify.

@@ -63,8 +63,13 @@ fn a_label_may_be_of_one_of_several_taxonomies() {
     let with = |label: &str| lacks(sector, json!({ "Tag": [{ "name": label }] }));
     assert!(with("misp-galaxy:sector=\"Energy\"").is_empty() && with("nis:sector=\"energy\"").is_empty());
     assert_eq!(with("misp-galaxy:sectors=\"Energy\""), ["a label of `nis` or `misp-galaxy:sector`"]);
-    for unknown in ["gate = \"maybe\"", "needs = [\"luck\"]", "label = []"] {
-        assert!(toml::from_str::<QualityRequirements>(unknown).is_err(), "{unknown}");
+    for (unknown, expected) in [
+        ("gate = \"maybe\"", "unknown variant `maybe`"),
+        ("needs = [\"luck\"]", "unknown variant `luck`"),
+        ("label = []", "unknown field `label`"),
+    ] {
+        let error = toml::from_str::<QualityRequirements>(unknown).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
     }
 }
 
