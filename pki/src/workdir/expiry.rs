@@ -2,6 +2,7 @@
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use x509_cert::Certificate;
 
@@ -11,7 +12,6 @@ use super::state::ConsortiumState;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::ISSUING;
 use crate::certificate::{not_after, parse_crl};
-use crate::issuing::PEM_BYTES_MAX;
 use crate::{clock, crl, files};
 
 /// One row of the list of dates.
@@ -59,7 +59,7 @@ pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> V
 
 /// Returns when the revocation list in the exchange folder expires, if there is a valid one.
 fn read_crl_deadline(workdir: &Workdir, issuing: &Certificate) -> Option<Deadline> {
-    let pem = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX).ok()?;
+    let pem = files::read(&workdir.exchange.join(crl::FILE), REVOCATION_LIST_BYTES_MAX).ok()?;
     let until = parse_crl(&pem, issuing).ok()?.tbs_cert_list.next_update?;
     Some(Deadline::new(DeadlineKind::RevocationList, "", UnixSeconds(until.to_unix_duration().as_secs())))
 }
