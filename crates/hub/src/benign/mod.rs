@@ -234,7 +234,10 @@ impl BenignValueService {
         self.update_entries(None, |stored| {
             for text in values {
                 let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
-                let is_named = |entry: &BenignEntry| entry.value == *text || entry.value == canonical;
+                // Refusals share this list, but only `remove_site_refusals` may lift them.
+                let is_named = |entry: &BenignEntry| {
+                    entry.kind != BenignEntryKind::Refused && (entry.value == *text || entry.value == canonical)
+                };
                 let Some(position) = stored.entries.iter().position(is_named) else {
                     let error = ServiceError::not_found_with_message(format!("`{}` has no entry", text.escape_debug()));
                     return Err(error.with_hint(

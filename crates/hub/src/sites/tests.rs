@@ -101,6 +101,7 @@ async fn a_refusal_outlasts_a_restart_and_other_forms_of_the_site() {
     benign.refuse_sites(&ee.log.me, &[], &terms).unwrap();
     assert_eq!(guarded(at, PROBES), "");
     assert!(benign.entries_in_force().is_empty());
+    assert_eq!(benign.remove(&[format!("hub/{}", ee.log.me)]).unwrap_err().kind, ErrorKind::NotFound);
     benign.remove_site_refusals(&ee.log.me, &[]).unwrap();
     let error = benign.remove_site_refusals(&ee.log.me, &values("c2.bad.example absent.example")).unwrap_err();
     assert_eq!(error.kind, ErrorKind::NotFound, "{error}");
