@@ -279,11 +279,29 @@ impl Store {
     /// Restarts lost counters at a high value, so that no number is reused.
     pub(super) fn restart_lost_counters(&self) -> Result<()> {
         let mut batch = self.db.new_batch();
-        for counter in ["intake", "outbox", "statement", "review", "access"] {
+        for counter in ["intake", "outbox", "statement", "review", "hold", "contribution", "access"] {
             if self.db.get(Cf::Meta, counter)?.is_none() {
                 batch.put(Cf::Meta, counter, NUMBERS_SKIPPED.to_be_bytes());
             }
         }
         batch.commit()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::NUMBERS_SKIPPED;
+    use crate::catalog::tests::open;
+    use crate::record::Queue;
+
+    #[test]
+    fn no_queue_reuses_numbers_after_its_counter_is_lost() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        store.restart_lost_counters().unwrap();
+
+        for queue in Queue::ALL {
+            assert_eq!(store.queues.enqueue_note(queue, b"entry").unwrap().0, NUMBERS_SKIPPED);
+        }
     }
 }
