@@ -286,16 +286,18 @@ impl LogWriter {
             return AppendResponse::Busy;
         }
 
-        match self.store.find_earlier_publish(&keys) {
-            Ok(None) => {}
-            Ok(Some(state)) => return AppendResponse::Repeated { first: state.index },
-            Err(error) => return AppendResponse::Refused(Arc::new(error)),
-        }
-
-        match self.store.enqueue_append(&DurableAppend { urgent: lane == Lane::Urgent, leaves }) {
-            Ok(_) => AppendResponse::Queued,
+        let response = match self.store.find_earlier_publish(&keys) {
+            Ok(None) => match self.store.enqueue_append(&DurableAppend { urgent: lane == Lane::Urgent, leaves }) {
+                Ok(_) => return AppendResponse::Queued,
+                Err(error) => AppendResponse::Refused(Arc::new(error)),
+            },
+            Ok(Some(state)) => AppendResponse::Repeated { first: state.index },
             Err(error) => AppendResponse::Refused(Arc::new(error)),
-        }
+        };
+
+        // Nothing was queued, so retries must not use up the room.
+        self.queued.fetch_sub(count, Ordering::Relaxed);
+        response
     }
 
     /// Does the slow part of several appends in the caller's thread: writes large envelopes to disk, and encrypts

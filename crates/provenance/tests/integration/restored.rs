@@ -169,6 +169,20 @@ fn a_paused_writer_queues_and_a_resumed_one_signs() {
     assert_is_at(&store, 0, 7);
 }
 
+#[test]
+fn repeats_do_not_fill_the_queue_of_a_paused_writer() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path());
+    let (writer, _events) = writer(dir.path(), &store, 1);
+    writer.pause();
+
+    let leaf = || NewLeaf { publish_key: Some(KEY), ..NewLeaf::bare(publish(7)) };
+    assert!(matches!(writer.append_and_wait(vec![leaf()], Lane::Normal), AppendResponse::Queued));
+    for _ in 0..cresset_protocol::limits::WRITER_OUTSTANDING_MAX {
+        assert!(matches!(writer.append_and_wait(vec![leaf()], Lane::Normal), AppendResponse::Repeated { .. }));
+    }
+}
+
 /// A forked log ends at the fork. Later publishes, signed or queued, can be repeated.
 #[test]
 fn a_closed_generation_gives_back_what_it_did_not_keep() {
