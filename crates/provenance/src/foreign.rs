@@ -10,8 +10,8 @@ use crate::envelopes::{EnvelopeRetention, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
 use crate::queues::statements;
-use crate::record::{ObjectRecord, ObjectStatus};
-use crate::schema::{Cf, Key};
+use crate::record::{ObjectRecord, ObjectStatus, Queue, QueueNumber};
+use crate::schema::{Cf, Key, parse_trailing_number};
 use crate::store::Store;
 
 pub use self::{ForeignDataCounts as ForeignHoldings, ObjectDisposition as Fate}; // former names
@@ -173,10 +173,15 @@ impl Store {
         }
         self.delete_rows(Cf::EnvelopeMeta, delete_envelope_if_foreign)?;
 
-        self.delete_rows(Cf::Review, |batch, key, _| {
-            batch.delete(Cf::Review, key);
-            Ok(())
-        })?;
+        // This hub's own cases have documents, which nothing could find or erase once their entries are gone.
+        let mut reviews = Vec::new();
+        for row in self.db.scan(Cf::Review, &[], None) {
+            let (key, _) = row?;
+            reviews.extend(parse_trailing_number(&key).map(QueueNumber));
+        }
+        for numbers in reviews.chunks(ROWS_PER_BATCH) {
+            self.queues.remove(Queue::Review, numbers)?;
+        }
 
         for cf in [Cf::AudienceKey, Cf::Envelope, Cf::EnvelopeMeta, Cf::Opening, Cf::Review] {
             self.db.compact(cf, &[]);
@@ -245,4 +250,23 @@ fn delete_envelope_if_foreign(batch: &mut Batch<'_>, key: &[u8], status_row: &[u
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BTreeSet, HubId, Queue};
+    use crate::catalog::tests::open;
+    use crate::queues::NewQueueEntry;
+
+    #[test]
+    fn review_documents_go_with_their_entries() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let document = store.queues.new_document(Queue::Review, &[b"text".as_slice()]).unwrap();
+        let numbers = store.queues.enqueue(Queue::Review, vec![NewQueueEntry { entry: vec![1], document }]).unwrap();
+
+        store.destroy_foreign_envelopes(&HubId([1; 16]), &BTreeSet::new()).unwrap();
+        assert_eq!(store.queues.count(Queue::Review, 9).unwrap(), 0);
+        assert!(store.queues.document(Queue::Review, numbers[0]).unwrap().is_none());
+    }
 }
