@@ -49,7 +49,7 @@ pub(crate) fn mask_strings_and_comments(text: &str) -> String {
 fn measure_maskable_prefix(text: &str) -> Option<usize> {
     match text.chars().next()? {
         '"' => Some(measure_string_literal(text)),
-        '/' if text.starts_with("//") => Some(text.find('\n').map_or(text.len(), |newline| newline + 1)),
+        '/' if text.starts_with("//") => Some(text.find(['\n', '\r']).map_or(text.len(), |newline| newline + 1)),
         first if first.is_ascii() => None,
         first => Some(first.len_utf8()),
     }
@@ -73,6 +73,13 @@ fn measure_string_literal(text: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_carriage_return_ends_a_comment_as_in_cedar() {
+        let statements = split_statements("// one\rforbid (x); // two\r\npermit (y);");
+        let found: Vec<_> = statements.iter().map(|one| one.text).collect();
+        assert_eq!(found, ["forbid (x);", "permit (y);"]);
+    }
 
     #[test]
     fn a_semicolon_in_quotes_or_comments_ends_nothing() {
