@@ -87,6 +87,8 @@ impl LocalTags {
         event: ObjectUuid,
         tag: &str,
     ) -> Result<bool, LocalTagsError> {
+        // `attach` stores the tag trimmed.
+        let tag = tag.trim();
         if !self.for_organisation(&organisation).get(&event).is_some_and(|tags| tags.contains(tag)) {
             return Ok(false);
         }
@@ -194,6 +196,15 @@ mod tests {
         assert_eq!(reopened.for_organisation(&CERT)[&EVENT], BTreeSet::from(["intelmq:done".to_owned()]));
         assert!(reopened.remove(CERT, EVENT, "intelmq:done").unwrap());
         assert!(reopened.for_organisation(&CERT).is_empty());
+    }
+
+    #[test]
+    fn a_tag_is_removed_by_the_text_that_attached_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let tags = LocalTags::open(folder.path()).unwrap();
+        tags.attach(CERT, EVENT, " todo ").unwrap();
+        assert!(tags.remove(CERT, EVENT, " todo ").unwrap());
+        assert!(tags.for_organisation(&CERT).is_empty());
     }
 
     #[test]
