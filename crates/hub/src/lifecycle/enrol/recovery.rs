@@ -134,7 +134,8 @@ fn create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
 
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create_new(true).mode(0o600).open(path).map_err(io_error)?;
-    let line = Zeroizing::new(format!("{TITLE}{}\n", *hex));
+    // `concat` allocates once. `format!` grows its buffer, which would leave a copy of the key in freed memory.
+    let line = Zeroizing::new([TITLE, hex.as_str(), "\n"].concat());
     file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)?;
     Ok(pair)
 }
