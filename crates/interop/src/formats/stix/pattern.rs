@@ -140,10 +140,13 @@ impl<'t> Parser<'t> {
     fn parse_comparison(&mut self) -> Option<bool> {
         // `EXISTS path` and `NOT EXISTS path` only test whether a property is present.
         let is_absence = self.consume_keyword("NOT");
-        if self.consume_keyword("EXISTS") || is_absence {
+        if self.consume_keyword("EXISTS") {
             self.pattern.has_other_terms = true;
             self.parse_object_path()?;
             return Some(true);
+        }
+        if is_absence {
+            return None;
         }
 
         // All other comparisons have the form `type:property [NOT] operator values`.
@@ -347,6 +350,12 @@ mod tests {
         {
             assert_eq!(Pattern::parse(text), Err(PatternParseError::Syntax(position)), "{text}");
         }
+    }
+
+    #[test]
+    fn a_leading_not_needs_exists() {
+        assert_eq!(Pattern::parse("[NOT file:name]"), Err(PatternParseError::Syntax(6)));
+        assert!(Pattern::parse("[NOT EXISTS file:name]").unwrap().has_other_terms);
     }
 
     #[test]
