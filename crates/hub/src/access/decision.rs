@@ -85,6 +85,11 @@ impl AccessDecider<'_> {
         Some(context)
     }
 
+    /// The storage time as part of the key of a cached decision. `None` if no rule reads a time, so that all times share one.
+    pub(crate) fn time_for_cache_key(&self, stored: UnixSeconds) -> Option<u64> {
+        self.engine.reads_clock().then_some(stored.0)
+    }
+
     /// The redaction obligations under which another hub's sighting is shown; `None` if it is hidden.
     pub(crate) fn decide_sighting(
         &self,

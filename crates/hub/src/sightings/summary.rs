@@ -102,7 +102,7 @@ impl SightingService {
         let mut sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
         remove_seen_with_hidden_times(&mut sightings, reader, handle, hidden)?;
 
-        // Keep the newest time of each kind. `decisions` caches policy's answer for each reporting hub and marking.
+        // Keep the newest time of each kind. `decisions` caches policy's answers.
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
         let mut decisions = HashMap::new();
         for reported in &sightings {
@@ -165,17 +165,17 @@ fn remove_seen_with_hidden_times(
     Ok(())
 }
 
-/// Whether a sighting counts for a reader. `decisions` caches what policy says for each hub and marking.
+/// Whether a sighting counts for a reader. `decisions` caches what policy says for each hub, marking and storage time.
 fn may_count(
     reader: &Reader<'_>,
     reported: &ReportedSighting,
-    decisions: &mut HashMap<(HubId, Marking), bool>,
+    decisions: &mut HashMap<(HubId, Marking, Option<u64>), bool>,
 ) -> bool {
     match (reported.sighting.kind, &reported.reporter) {
         (SightingKind::Seen, SightingReporter::Account { .. }) => true,
         // Another hub's sighting has its own marking.
         (SightingKind::Seen, SightingReporter::Hub { hub, marking, .. }) => *decisions
-            .entry((*hub, marking.clone()))
+            .entry((*hub, marking.clone(), reader.decider.time_for_cache_key(reported.stored)))
             .or_insert_with(|| reader.decider.may_count_sighting(hub, marking, reported.stored)),
         // Only local accounts can declare a false positive or an expiry.
         (_, SightingReporter::Account { .. }) => reported.authority != SightingAuthority::None,

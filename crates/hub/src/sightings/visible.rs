@@ -45,9 +45,10 @@ impl SightingService {
                 continue;
             };
 
-            // Ask policy once for each hub and marking.
+            // Ask policy once for each hub, marking and storage time.
+            let key = (*hub, marking.clone(), reader.decider.time_for_cache_key(reported.stored));
             let decide = || reader.decider.decide_sighting(hub, marking, reported.stored);
-            if let Some(obligations) = decisions.entry((*hub, marking.clone())).or_insert_with(decide) {
+            if let Some(obligations) = decisions.entry(key).or_insert_with(decide) {
                 let is_attributable = !obligations.contains(&Obligation::StripAttribution);
                 visible.push(VisibleSighting { reported, is_attributable });
             }
