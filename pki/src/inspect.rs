@@ -91,6 +91,9 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
             let verdict = compute_verdict(arguments, &bytes)?;
             lines.push(format!("Verdict: {verdict}"));
             let json = json!({ "kind": kind, "text": lines, "verdict": verdict });
+
+            // The file's author chose its texts, and must not be able to print a verdict of their own.
+            let lines = lines.iter().map(|line| policy::escape_hidden_characters(line)).collect();
             return Ok(CommandReport::new(lines, json));
         }
     }

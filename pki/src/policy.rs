@@ -93,7 +93,7 @@ pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
 }
 
 /// Escapes control and bidi characters, so that untrusted text cannot control the terminal or hide content from officers.
-fn escape_hidden_characters(line: &str) -> String {
+pub(crate) fn escape_hidden_characters(line: &str) -> String {
     let is_hidden = |c: char| {
         c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
