@@ -22,7 +22,8 @@
 //! - Every read asks the policy engine; the cache holds profiles, not grants. The one exception is an
 //!   [author](Reader::unredacted_if_author) who reads their own local document, without policy, output limits or assets.
 //!   The caller must establish authorship, and an assistant is never an author.
-//! - The output and the assets can only narrow what policy permits.
+//! - The output and the assets can only narrow what policy permits. Internal callers can lift the assets or the PAP check
+//!   (`ignoring_assets`, `without_pap`), and must then check the result before they serve it.
 //! - An object that policy hides is not opened, unless its summary is missing and must be computed first.
 //! - If any visible unit must be anonymous, the whole object is.
 //!

@@ -37,7 +37,8 @@
 //! - Another hub's envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
 //!   A view that does not verify is not searched for such content, and its envelope is relayed.
 //!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked.
-//! - A new version supersedes the earlier ones even if it is held or refused.
+//! - A new version supersedes the earlier ones even if it is held or refused, provided that its log record parses.
+//!   It does not if its origin is blocked or suspended, or its leaf is behind a fork: stolen keys must not hide the past.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -72,7 +73,8 @@ pub(crate) fn receive_envelopes(
     while !remaining.as_slice().is_empty() {
         let slice = remaining.by_ref().take(SLICE_ENVELOPES).collect();
 
-        // 1. Decrypt and verify. This is the slow part, so it runs in parallel and without the lock.
+        // 1. Decrypt and verify. This is the slow part, so it runs in parallel and without the lock. Step 3 repeats
+        // it under the lock after a new key or erasure, and does it for what did not fit into memory.
         let decrypted = DecryptedSlice::decrypt_and_verify(ingest, slice);
 
         // 2. Take the ingest lock, which the batch holds until it is dropped.

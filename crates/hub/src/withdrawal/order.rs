@@ -6,7 +6,7 @@
 //!
 //! # Steps
 //! 1. Check the reason, and that this hub has published one of the versions.
-//! 2. Cancel the publishes of these versions that are still on hold.
+//! 2. Cancel the publishes of these versions that are still on hold, with the other objects of the same documents.
 //! 3. Lock the object and read its copies. For an imported object, record whether its sender may send it again.
 //! 4. Append an urgent leaf to the log for each view that is not withdrawn yet, and write the request to the journal.
 //! 5. Stop serving the local copies, and queue their destruction and the withdrawal of objects derived from them.

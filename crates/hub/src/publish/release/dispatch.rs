@@ -5,16 +5,20 @@
 //!
 //! # Steps, and what each refuses
 //!
-//! 1. **Check the hub.** Refuses everything while the first roster is unconfirmed, the hub is unlisted or leaving, or the disk is full.
-//! 2. **Plan.** Each object is parsed into marked units, and policy decides which hub gets which of them: its *view*. Refuses a
-//!    document that does not parse or is classified, a saved plan that no longer gives the same result, and an object that is marked
-//!    more openly than the inputs named for it. Nothing is planned unless the policy that the roster names is in force.
+//! 1. **Check the hub.** Refuses everything while the first roster is unconfirmed, the hub is leaving, or the disk is full.
+//! 2. **Plan.** Each object is parsed into marked units, and policy decides which hub gets which of them: its *view*. Refuses the
+//!    whole document
+//!    - if it does not parse, is classified, exceeds a limit of size, or names an unknown recipient;
+//!    - if an input that the caller names (an object that this one is derived from) is unknown, withdrawn or marked more strictly;
+//!    - if a saved plan no longer gives the same result;
+//!    - if this hub is not in the roster, or the policy that the roster names is not in force.
 //! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
 //!    those withdrawals wait for the operator's confirmation, but only where every holder gets the successor. The publish
 //!    does not wait, and nothing waits for other callers.
 //! 4. **Hold or commit.** During a hold window the publish is only stored, and can be cancelled; it is planned and checked again when
 //!    it is due. A commit opens review cases for unclear units, encrypts each view, and appends the leaves. It refuses an object
-//!    - that has erased or withdrawn content, or a withdrawn input;
+//!    - that has erased or withdrawn content;
+//!    - that inherits an input from its earlier version which is withdrawn or marked more strictly;
 //!    - that belongs to another hub or came by transfer;
 //!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
 //!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
@@ -29,8 +33,8 @@
 //! - In a commit, a refused object releases nothing and does not block the document's other objects. Before a hold,
 //!   only content, inputs, destroy-by time, approval, quality and the window's length are checked, and one failure refuses the
 //!   whole document. A document that releases nothing is never held.
-//! - A version that is refused for erased content, but marks another of its existing units more strictly, still has the
-//!   served version withdrawn.
+//! - A version that is refused for erased content, but states a stricter TLP on an existing unit with a UUID, still has
+//!   the served version withdrawn. Its other restrictions take effect only when it is published without that content.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

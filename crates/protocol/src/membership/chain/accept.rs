@@ -13,7 +13,8 @@
 //! 2. Decode the roster, and find its position in the chain from the predecessors that it lists.
 //! 3. Verify it for that position: its content, its changes, its signatures, and any change of the root certificate.
 //! 4. Check that the chain has room for it.
-//! 5. Report it as a twin if its version is taken. Otherwise append it as the newest version.
+//! 5. Report it as a twin if its version is taken. Otherwise append it as the newest version. A twin that is a rescue
+//!    discards later versions as in step 1, unless its version is final.
 //!
 //! # Invariants
 //! - Every roster in the chain was verified, back to version 0. A refusal leaves the chain unchanged.
@@ -31,7 +32,7 @@
 //! - Rewritten history: a missing hub, a hub that returns after its end, a changed country, nonce or past log key, or a
 //!   sharing group that changes without a higher group version.
 //! - Too few signatures, any signature that is invalid, repeated, out of order or not by an officer, or an invalid rescue proof.
-//! - A new root certificate that the old root has not signed.
+//! - A new root certificate that the old root has not signed, or whose handover had expired.
 //! - A new roster, twin or rescue proof that would take the chain over its size limit.
 
 use std::sync::Arc;
