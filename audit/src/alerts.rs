@@ -95,7 +95,7 @@ impl AlertRecords {
     }
 
     /// Records an alert step. Steps do not affect the verdict, so one that fails to decode is only counted.
-    pub(crate) fn record_step(&mut self, index: u64, time: u64, share: &[u8]) {
+    pub(crate) fn decode_and_record_step(&mut self, index: u64, time: u64, share: &[u8]) {
         let Ok(share) = AlertShare::decode(share) else {
             self.omitted += 1;
             return;

@@ -81,7 +81,7 @@ fn tally_by_states(
     chain: Option<&RosterChain>,
     fraction: QuorumFraction,
 ) -> ConfirmationTally {
-    let states = list_other_states(log, chain);
+    let states = list_other_active_member_states(log, chain);
     let votes = collect_state_votes(log, replays, &states);
     let needed = fraction.needed(states.len());
 
@@ -139,7 +139,7 @@ fn tally_by_policy(
 
     // The report shows how many other Member States there are. It shows no number of votes needed, since a policy
     // file can ask for particular witnesses.
-    let state_count = list_other_states(log, chain).len();
+    let state_count = list_other_active_member_states(log, chain).len();
     ConfirmationTally {
         demand: "policy file".to_owned(),
         votes: to_vote_list(votes),
@@ -168,7 +168,7 @@ fn has_quorum_at(size: u64, votes: &BTreeMap<String, u64>, policy: &WitnessPolic
     policy.is_quorum(&witnesses)
 }
 
-fn list_other_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {
+fn list_other_active_member_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {
     let own = log.owner.as_ref().map(|owner| owner.country.as_str());
     let roster = chain.map(RosterChain::current);
     let active = roster.iter().flat_map(|roster| roster.active_hubs().map(|hub| hub.country.to_string()));

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, KeyGrantShare, RelayScope};
 use cresset_protocol::ids::{AudienceId, ConsortiumId, HubId, LogId};
 
-use crate::facts::intern;
+use crate::facts::intern_hub_set;
 use crate::finding::Findings;
 use crate::formatting::format_error;
 use crate::verdict::Verdict;
@@ -53,21 +53,21 @@ impl AudienceChecker {
         }
     }
 
-    pub(crate) fn record_key_grant(
+    pub(crate) fn check_and_record_key_grant(
         &mut self,
         index: u64,
         header: Option<&[u8]>,
         share: KeyGrantShare,
         findings: &mut Findings,
     ) {
-        let Some(header) = header.and_then(|wire| self.decode_header(index, wire, findings)) else { return };
+        let Some(header) = header.and_then(|wire| self.decode_header_or_report(index, wire, findings)) else { return };
         if !matches!(header.terms().addressing, Addressing::Grant { audience, .. } if audience == share.audience) {
             let message = "KEYGRANT and its header name different audiences";
             return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
         }
 
         let members = share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect();
-        let members = intern(&mut self.interned, members);
+        let members = intern_hub_set(&mut self.interned, members);
         if *self.grants.entry(share.audience).or_insert_with(|| members.clone()) != members {
             findings.of_leaf(Verdict::Invalid, &self.log, index, "an audience key is granted again, to other hubs");
         }
@@ -79,7 +79,7 @@ impl AudienceChecker {
     }
 
     /// Checks that a view matches one of `permitted`. TLP:RED views have no header in the log, so only receipts can check them.
-    pub(crate) fn check_view(
+    pub(crate) fn check_and_record_view(
         &mut self,
         index: u64,
         header: Option<&[u8]>,
@@ -91,17 +91,23 @@ impl AudienceChecker {
         }
 
         let possible_recipients =
-            intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
+            intern_hub_set(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
         self.recipients.insert(index, Some(possible_recipients));
 
         if let Some(header) = header {
-            self.check_view_header(index, header, permitted, findings);
+            self.check_or_defer_view_audience(index, header, permitted, findings);
         }
     }
 
     /// Checks the audience in a view's envelope header, or defers that until the audience's key grant is seen.
-    fn check_view_header(&mut self, index: u64, wire: &[u8], permitted: Vec<PermittedView>, findings: &mut Findings) {
-        let Some(header) = self.decode_header(index, wire, findings) else { return };
+    fn check_or_defer_view_audience(
+        &mut self,
+        index: u64,
+        wire: &[u8],
+        permitted: Vec<PermittedView>,
+        findings: &mut Findings,
+    ) {
+        let Some(header) = self.decode_header_or_report(index, wire, findings) else { return };
         let Addressing::Audience { audience } = header.terms().addressing else {
             let message = "the envelope header of this PUBLISH is not addressed to an audience";
             return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
@@ -109,14 +115,14 @@ impl AudienceChecker {
 
         let view = AudienceView { index, audience, relay: header.terms().relay, permitted };
         if self.grants.contains_key(&audience) {
-            self.check_audience(&view, findings)
+            self.check_and_record_audience(&view, findings)
         } else {
             self.before_grant.push(view)
         }
     }
 
     /// Checks views logged before their key grant. Returns each view's recipients, and how many audiences matched their decision.
-    pub(crate) fn check_deferred_views(
+    pub(crate) fn finish_checks_and_take_recipients(
         &mut self,
         period: &Range<u64>,
         findings: &mut Findings,
@@ -124,13 +130,13 @@ impl AudienceChecker {
         for view in std::mem::take(&mut self.before_grant) {
             // Outside the audited period, the bundle may omit the KEYGRANT record.
             if period.contains(&view.index) || self.grants.contains_key(&view.audience) {
-                self.check_audience(&view, findings);
+                self.check_and_record_audience(&view, findings);
             }
         }
         (std::mem::take(&mut self.recipients), self.confirmed)
     }
 
-    fn check_audience(&mut self, view: &AudienceView, findings: &mut Findings) {
+    fn check_and_record_audience(&mut self, view: &AudienceView, findings: &mut Findings) {
         let mut report = |verdict, message: &str| findings.of_leaf(verdict, &self.log, view.index, message);
         let Some(members) = self.grants.get(&view.audience) else {
             return report(Verdict::Incomplete, "the KEYGRANT of this view is not shown, so its audience is unknown");
@@ -153,7 +159,7 @@ impl AudienceChecker {
         self.confirmed += 1;
     }
 
-    fn decode_header(&self, index: u64, wire: &[u8], findings: &mut Findings) -> Option<EnvelopeHeader> {
+    fn decode_header_or_report(&self, index: u64, wire: &[u8], findings: &mut Findings) -> Option<EnvelopeHeader> {
         match EnvelopeHeader::from_wire(wire, &self.consortium, &self.log) {
             Ok(header) => Some(header),
             Err(error) => {

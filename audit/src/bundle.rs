@@ -44,11 +44,11 @@ impl<'s> Bundle<'s> {
 
     /// Reads only the manifest and the signature. Each other file is verified when it is read.
     pub(crate) fn open_lazily(source: &'s dyn BundleSource) -> Result<Self, BundleReadError> {
-        Self::read_manifest(source).map(|(bundle, _)| bundle)
+        Self::open_and_list_paths(source).map(|(bundle, _)| bundle)
     }
 
     /// Also returns the paths that the source has.
-    fn read_manifest(source: &'s dyn BundleSource) -> Result<(Self, BTreeSet<String>), BundleReadError> {
+    fn open_and_list_paths(source: &'s dyn BundleSource) -> Result<(Self, BTreeSet<String>), BundleReadError> {
         let bytes = source.read(MANIFEST_PATH, BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
         let digest = file_digest(&bytes);
@@ -73,7 +73,7 @@ impl<'s> Bundle<'s> {
         source: &'s dyn BundleSource,
         observer: Option<ProgressObserver<'_>>,
     ) -> Result<Self, BundleReadError> {
-        let (bundle, present_paths) = Self::read_manifest(source)?;
+        let (bundle, present_paths) = Self::open_and_list_paths(source)?;
         let progress = StageProgress::new(observer, ReplayStage::Files, bundle.manifest.files.len() as u64);
 
         // Collect the missing files before failing, so that the error can say how many there are.
@@ -93,14 +93,14 @@ impl<'s> Bundle<'s> {
         check_none_missing(&missing)?;
 
         // A bundle file that the manifest omits would escape the audit.
-        match present_paths.iter().find(|path| bundle.is_withheld(path)) {
+        match present_paths.iter().find(|path| bundle.is_omitted_from_manifest(path)) {
             Some(path) => Err(BundleReadError::Surplus(path.clone())),
             None => Ok(bundle),
         }
     }
 
     /// Whether `path` belongs to the bundle layout but is missing from the manifest. Other unlisted files are harmless.
-    fn is_withheld(&self, path: &str) -> bool {
+    fn is_omitted_from_manifest(&self, path: &str) -> bool {
         let log = path.strip_prefix("logs/").and_then(|rest| rest.strip_suffix("/checkpoint"));
         let is_of_a_log = log.is_some_and(|id| LogId::from_hex(id).is_ok());
         self.manifest.file(path).is_none() && (is_of_a_log || self.size_limit(path).is_some())
@@ -108,7 +108,7 @@ impl<'s> Bundle<'s> {
 
     /// Returns the exporting hub's log, if the bundle proves it. The manifest's `own` flag is only a claim. The proof is the
     /// auditor-only part of a record, which only the log's hub knows and which the replay verifies against its leaf.
-    pub(crate) fn proven_own_log(&self) -> Option<&BundledLog> {
+    pub(crate) fn find_proven_own_log(&self) -> Option<&BundledLog> {
         self.manifest.logs.iter().find(|listed| listed.own && self.has_audit_parts(&listed.log))
     }
 

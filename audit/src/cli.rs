@@ -24,7 +24,7 @@ use cresset_cli::{FileKind, HelpLayout};
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 
-use self::audit_args::{RequirementArgs, parse_consortium};
+use self::audit_args::{RequirementArgs, parse_or_read_consortium_id};
 use self::questions::{CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
 use self::replay::ReplayArgs;
 use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
@@ -127,7 +127,7 @@ struct LogKeysArgs {
     /// Bundle archive or directory.
     bundle: PathBuf,
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
     consortium: ConsortiumId,
 }
 
@@ -174,27 +174,31 @@ impl Cli {
             Command::Watch(args) => args.run(self.json),
             Command::Releases(args) => args.run(self.json),
             Command::Journey(args) => args.run(self.json),
-            Command::Transfers(args) => args.run_for_period(AuditQuery::Transfers, self.json),
+            Command::Transfers(args) => args.run_query_for_period(AuditQuery::Transfers, self.json),
             Command::Matches(args) => args.run(self.json),
-            Command::Members(args) => args.run_for_period(AuditQuery::Members, self.json),
+            Command::Members(args) => args.run_query_for_period(AuditQuery::Members, self.json),
             Command::Policies(args) => args.run(self.json),
             Command::Timestamps(args) => args.run(self.json),
             Command::Tiles(args) => args.run(self.json),
-            Command::Keys(args) => {
-                let text =
-                    policy_lines(&*open_bundle_source(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
-                print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
-                Ok(0)
-            }
+            Command::Keys(args) => args.print_log_keys(self.json),
             Command::Evidence(ForkEvidenceCommand::Verify(args)) => args.run(self.json),
             Command::FlipTest(args) => args.run(),
         }
     }
 }
 
+impl LogKeysArgs {
+    /// Prints the hubs' log keys as lines for a witness policy file, and returns the exit code.
+    fn print_log_keys(self, json: bool) -> Result<u8> {
+        let text = policy_lines(&*open_bundle_source(&self.bundle)?, &self.consortium).map_err(anyhow::Error::msg)?;
+        print(&if json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
+        Ok(0)
+    }
+}
+
 impl EvidenceVerifyArgs {
     fn run(self, json: bool) -> Result<u8> {
-        let chain = self.rosters.load_chain()?;
+        let chain = self.rosters.load_verified_roster_chain()?;
         let bytes = read_limited(&self.file, SHARE_BYTES_MAX)?;
         let report = evidence::verify(&bytes, &chain);
         if let Some(kind) = FileKind::detect(&bytes)

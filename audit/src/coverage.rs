@@ -40,7 +40,7 @@ pub(crate) fn check_coverage(
 
         // Signed data may prove that this log, or a log that its hub has seen, is longer than our copy.
         let truncations = find_signs_of_truncation(cx, replay, longest, replays);
-        let short_replicas = check_replica_sizes(cx, replay, replicas, replays);
+        let short_replicas = describe_short_replicas(cx, replay, replicas, replays);
         for message in truncations.into_iter().chain(short_replicas) {
             findings.of_log(Verdict::Incomplete, log, message);
         }
@@ -69,10 +69,10 @@ fn find_signs_of_truncation(
     replays: &ReplaysByLog,
 ) -> Vec<String> {
     let signs = [
-        check_later_leaves(cx, replay, longest),
-        check_later_heads(replay, longest, replays),
-        check_later_receipts(cx, replay, replays),
-        check_period_end(cx, replay),
+        describe_leaves_beyond_bundle(cx, replay, longest),
+        describe_confirmation_beyond_bundles(replay, longest, replays),
+        describe_receipts_beyond_bundle(cx, replay, replays),
+        describe_gap_before_period_end(cx, replay),
     ];
     signs.into_iter().flatten().collect()
 }
@@ -112,7 +112,7 @@ fn describe_missing_own_bundle(replay: &LogReplay) -> String {
 }
 
 /// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
-fn check_later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
+fn describe_leaves_beyond_bundle(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
     let LaterLeaves { counts_by_kind, earliest } = count_later_leaves(cx, replay, longest)?;
     if counts_by_kind.is_empty() {
@@ -167,7 +167,11 @@ fn is_needed_for_audit(cx: &ReplayContext<'_>, kind: LeafKind, time: UnixSeconds
 }
 
 /// Reports if another hub confirmed more of the log than any bundle contains.
-fn check_later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &ReplaysByLog) -> Option<String> {
+fn describe_confirmation_beyond_bundles(
+    replay: &LogReplay,
+    longest: &Replica<'_>,
+    replays: &ReplaysByLog,
+) -> Option<String> {
     let named = replays.values().filter_map(|other| Some((*other.named_anywhere.get(&replay.listed.log)?, other)));
     let (size, other) = named.max_by_key(|(size, _)| *size).filter(|(size, _)| *size > longest.listed.size.0)?;
     let by = other.listed.origin.domain();
@@ -176,7 +180,11 @@ fn check_later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &Replay
 }
 
 /// Reports receipts for leaves beyond the hub's own bundle. Uses the receivers' clocks, so post-dating a leaf cannot hide it.
-fn check_later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &ReplaysByLog) -> Option<String> {
+fn describe_receipts_beyond_bundle(
+    cx: &ReplayContext<'_>,
+    replay: &LogReplay,
+    replays: &ReplaysByLog,
+) -> Option<String> {
     let all = replays.values().flat_map(|other| other.records.receipts.iter().map(move |receipt| (other, receipt)));
     let mut later = all.filter(|(_, receipt)| {
         let is_later = receipt.log == replay.listed.log && receipt.index >= replay.listed.size.0;
@@ -192,7 +200,7 @@ fn check_later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &Re
     ))
 }
 
-fn check_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
+fn describe_gap_before_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
     let until = cx.period.until?.0;
     let newest = replay.newest_anywhere.0;
     if !is_open_and_active(replay) || until.saturating_sub(newest) <= STALE_SECONDS {
@@ -209,7 +217,7 @@ fn check_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String
 /// Checks that the auditor's copies (replicas) of other hubs' logs are as long as the hub of `replay` says it has
 /// seen. If it logged seeing 500 entries of a log and the exports hold only 400, the missing part could hide a
 /// fork, which is a second, conflicting history. Returns one message for each log that falls short.
-fn check_replica_sizes(
+fn describe_short_replicas(
     cx: &ReplayContext<'_>,
     replay: &LogReplay,
     replicas: &Replicas<'_>,

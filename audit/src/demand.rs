@@ -81,7 +81,7 @@ impl WitnessPolicy {
             if words.first().is_none_or(|word| word.starts_with('#')) {
                 continue;
             }
-            parser.parse_line(&words).map_err(line_error)?;
+            parser.parse_and_add_definition(&words).map_err(line_error)?;
         }
 
         let quorum = parser.quorum.ok_or(WitnessPolicyError::NoQuorum)?;
@@ -126,7 +126,7 @@ struct WitnessPolicyParser {
 
 impl WitnessPolicyParser {
     /// Adds the definition on one line of a policy file, which is already split into `tokens`.
-    fn parse_line(&mut self, tokens: &[&str]) -> Result<(), &'static str> {
+    fn parse_and_add_definition(&mut self, tokens: &[&str]) -> Result<(), &'static str> {
         if self.logs.len() + self.witnesses.len() + self.groups.len() >= DEFINITIONS_MAX {
             return Err("too many definitions");
         }

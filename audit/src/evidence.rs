@@ -79,7 +79,7 @@ pub struct TreeSummary {
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<RosterChain, String> {
-    membership::verify_or_explain(&Bundle::open(source).map_err(|error| format_error(&error))?, consortium)
+    membership::verify_rosters_or_fail(&Bundle::open(source).map_err(|error| format_error(&error))?, consortium)
 }
 
 /// Verifies and returns the roster chain of a roster file.
@@ -117,21 +117,11 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         Err(error) => return EvidenceReport { reason: Some(format_error(&error)), ..unproven },
     };
 
-    // Name the accused hub as the newest roster that lists its log does.
-    let mut newest_first = chain.in_force().into_iter().rev();
-    let listing = newest_first.find_map(|roster| Some((roster, roster.log(&share.log)?)));
-    let Some((roster, (hub, _))) = listing else {
-        let reason = format!("no roster lists the log {}", share.log);
-        return EvidenceReport { reason: Some(reason), ..unproven };
+    let log = match find_accused_log(chain, &share) {
+        Ok(Some(log)) => Some(log),
+        Ok(None) => return unproven,
+        Err(reason) => return EvidenceReport { reason: Some(reason), ..unproven },
     };
-    let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
-    let Some(known_log) = directory.log(&share.log) else { return unproven };
-    let log = Some(AccusedLog {
-        id: share.log.to_string(),
-        origin: known_log.origin.clone(),
-        country: hub.country.to_string(),
-        domain: hub.domain.clone(),
-    });
 
     // If the proof holds, report the two signed states of the log that conflict, and their common part if that is
     // known. Otherwise report who was accused, and why the proof failed.
@@ -145,6 +135,21 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         },
         Err(reason) => EvidenceReport { reason: Some(reason), log, ..unproven },
     }
+}
+
+/// Describes the accused log as the newest roster that lists it does. Fails if no roster does.
+fn find_accused_log(chain: &RosterChain, share: &EvidenceShare) -> Result<Option<AccusedLog>, String> {
+    for roster in chain.in_force().into_iter().rev() {
+        let Some((hub, _)) = roster.log(&share.log) else { continue };
+        let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
+        return Ok(directory.log(&share.log).map(|known_log| AccusedLog {
+            id: share.log.to_string(),
+            origin: known_log.origin.clone(),
+            country: hub.country.to_string(),
+            domain: hub.domain.clone(),
+        }));
+    }
+    Err(format!("no roster lists the log {}", share.log))
 }
 
 impl EvidenceReport {

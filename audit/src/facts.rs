@@ -57,12 +57,12 @@ pub(crate) struct ReleaseFacts {
 
 impl ReleaseFacts {
     /// Whether the release contains only a private-matching message.
-    pub(crate) fn is_matching_message(&self) -> bool {
+    pub(crate) fn is_private_matching_message(&self) -> bool {
         self.message.is_some() && self.portions.iter().all(|portion| portion.tlp == Tlp::AmberStrict)
     }
 
     /// The strictest label released to any hub.
-    pub(crate) fn tlp(&self) -> Option<Tlp> {
+    pub(crate) fn strictest_tlp(&self) -> Option<Tlp> {
         self.portions.iter().map(|portion| portion.tlp).max()
     }
 }
@@ -163,7 +163,7 @@ impl RetainedLogRecords {
         let portions = if share.views == 0 { Vec::new() } else { self.build_portions(audit) };
 
         // Many releases name the same recipients, so equal sets share one allocation.
-        let named = intern(&mut self.hub_sets, audit.named.clone());
+        let named = intern_hub_set(&mut self.hub_sets, audit.named.clone());
 
         // A release that gives an earlier object to further hubs also records who approved that.
         let history = if audit.is_history() { HistoryRecord::of_table(table.bytes).map(Box::new) } else { None };
@@ -194,7 +194,11 @@ impl RetainedLogRecords {
 
             let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
             let units = runs.map(|run| u64::from(run.count)).sum();
-            portions.push(ReleasedPortion { hubs: intern(&mut self.hub_sets, hubs.into_iter().collect()), tlp, units });
+            portions.push(ReleasedPortion {
+                hubs: intern_hub_set(&mut self.hub_sets, hubs.into_iter().collect()),
+                tlp,
+                units,
+            });
         }
         portions.shrink_to_fit();
         portions
@@ -237,7 +241,7 @@ impl RetainedLogRecords {
 }
 
 /// Returns the shared copy of `hubs`, adding it to `known` if necessary.
-pub(crate) fn intern(known: &mut BTreeSet<SharedHubSet>, hubs: BTreeSet<HubId>) -> SharedHubSet {
+pub(crate) fn intern_hub_set(known: &mut BTreeSet<SharedHubSet>, hubs: BTreeSet<HubId>) -> SharedHubSet {
     known.get(&hubs).cloned().unwrap_or_else(|| {
         let hubs = Rc::new(hubs);
         known.insert(hubs.clone());

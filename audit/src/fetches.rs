@@ -27,7 +27,10 @@ pub(crate) fn check_and_record_fetches(
         for fetch in &replay.records.attachments.fetches {
             // Find the log and position of the closest release, which may not permit this download. The call reports
             // any fault itself.
-            let Some((release_log, release)) = check_fetch(replay, fetch, replays, &names, results) else { continue };
+            let Some((release_log, release)) = check_fetch_and_find_release(replay, fetch, replays, &names, results)
+            else {
+                continue;
+            };
             results.journeys.add_step_for_leaf(&release_log, release, build_journey_step(owner, fetch, &names));
 
             // Queries may use only log entries that the hub has validly signed.
@@ -46,7 +49,7 @@ pub(crate) fn check_and_record_fetches(
 }
 
 /// Reports a download that no release permits. Returns the log and index of the closest release, if there is one.
-fn check_fetch(
+fn check_fetch_and_find_release(
     replay: &LogReplay,
     fetch: &FetchRecord,
     replays: &ReplaysByLog,

@@ -87,7 +87,7 @@ pub fn flip_test(
     let mut unnoticed = Vec::new();
     let mut flips = 0;
     for flip in choose_flips(&memory, plan) {
-        let Some(altered) = apply_flip(&memory, &flip, plan.resealed) else { continue };
+        let Some(altered) = build_bundle_with_flipped_bit(&memory, &flip, plan.resealed) else { continue };
         let verdict = replay(&altered).verdict();
         *verdicts.entry(verdict.name()).or_default() += 1;
         flips += 1;
@@ -120,19 +120,8 @@ fn replay_baseline(
 /// anywhere until there are `plan.flips`. The same seed gives the same choice, so a failure can be reproduced.
 fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
-    let mut flips = BTreeSet::new();
-
     let files = list_target_files(memory, plan);
-
-    // Every file gets a flip in its first and last byte, and some at random offsets.
-    for (path, len) in &files {
-        flips.insert(choose_bit(path, 0, &mut random));
-        flips.insert(choose_bit(path, len - 1, &mut random));
-        for _ in 0..plan.per_file {
-            let offset = random.next() % len;
-            flips.insert(choose_bit(path, offset, &mut random));
-        }
-    }
+    let mut flips = choose_flips_in_each_file(&files, plan.per_file, &mut random);
 
     // Top up with random bits. Ask for at most half of all bits (four per byte): the set ignores repeats,
     // so with tiny files the loop might otherwise never end.
@@ -142,6 +131,20 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
         flips.extend(choose_bit_anywhere(&files, total_bytes, &mut random));
     }
 
+    flips
+}
+
+/// Chooses a bit in the first and last byte of every file, and `per_file` more at random offsets.
+fn choose_flips_in_each_file(files: &[(&str, u64)], per_file: u64, random: &mut SplitMix) -> BTreeSet<BitFlip> {
+    let mut flips = BTreeSet::new();
+    for (path, len) in files {
+        flips.insert(choose_bit(path, 0, random));
+        flips.insert(choose_bit(path, len - 1, random));
+        for _ in 0..per_file {
+            let offset = random.next() % len;
+            flips.insert(choose_bit(path, offset, random));
+        }
+    }
     flips
 }
 
@@ -173,18 +176,22 @@ fn choose_bit(path: &str, offset: u64, random: &mut SplitMix) -> BitFlip {
     BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 }
 }
 
-fn apply_flip<'m>(memory: &'m InMemoryBundle, flip: &BitFlip, resealed: bool) -> Option<AlteredBundle<'m>> {
+fn build_bundle_with_flipped_bit<'m>(
+    memory: &'m InMemoryBundle,
+    flip: &BitFlip,
+    resealed: bool,
+) -> Option<AlteredBundle<'m>> {
     let mut content = memory.0.get(&flip.path)?.clone();
     *content.get_mut(usize::try_from(flip.offset).ok()?)? ^= 1 << flip.bit;
     let mut replaced = BTreeMap::new();
     if resealed {
-        replaced.insert(MANIFEST_PATH.to_owned(), reseal_manifest(memory, &flip.path, &content)?);
+        replaced.insert(MANIFEST_PATH.to_owned(), encode_manifest_with_new_digest(memory, &flip.path, &content)?);
     }
     replaced.insert(flip.path.clone(), content);
     Some(AlteredBundle { base: memory, replaced })
 }
 
-fn reseal_manifest(memory: &InMemoryBundle, path: &str, content: &[u8]) -> Option<Vec<u8>> {
+fn encode_manifest_with_new_digest(memory: &InMemoryBundle, path: &str, content: &[u8]) -> Option<Vec<u8>> {
     let mut manifest = BundleManifest::decode(memory.0.get(MANIFEST_PATH)?).ok()?;
     let file = manifest.files.iter_mut().find(|file| file.path == path)?;
     *file = BundledFile::of(path, content);

@@ -144,7 +144,7 @@ impl AuditHistory {
     }
 
     /// The state of a copy about which the hub logged nothing: `meaning` if its records are complete past `time`, else `Unknown`.
-    fn state_without_statement(&self, hub: &HubId, time: u64, meaning: CopyState) -> CopyState {
+    fn infer_state_without_statement(&self, hub: &HubId, time: u64, meaning: CopyState) -> CopyState {
         if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { CopyState::Unknown }
     }
 
@@ -170,15 +170,15 @@ impl AuditHistory {
         hubs
     }
 
-    /// Like [`Self::all_releases`], but omits private-matching messages, which carry no threat intelligence.
-    pub(crate) fn releases_without_messages(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
-        let mut releases = self.all_releases();
-        releases.retain(|(_, release)| !release.is_matching_message());
+    /// Like [`Self::list_audited_releases`], but omits private-matching messages, which carry no threat intelligence.
+    pub(crate) fn list_releases_except_private_matching(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
+        let mut releases = self.list_audited_releases();
+        releases.retain(|(_, release)| !release.is_private_matching_message());
         releases
     }
 
     /// Returns every release in the audited logs, oldest first.
-    pub(crate) fn all_releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
+    pub(crate) fn list_audited_releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
         let audited = self.logs.values().filter(|log| log.is_audited);
         let of_logs = audited.flat_map(|log| log.releases.iter().map(move |release| (log, release)));
         let mut releases: Vec<_> = of_logs.collect();
@@ -196,7 +196,7 @@ impl AuditHistory {
         }
 
         // If the bundle lacks a PUBLISH record, assume that it had the release's strictest label.
-        let strictest = release.tlp().unwrap_or(Tlp::Red);
+        let strictest = release.strictest_tlp().unwrap_or(Tlp::Red);
         for &(view, tlp) in &release.views {
             self.apply_view_events(&mut copies, log, release, view, tlp.unwrap_or(strictest));
         }
@@ -215,7 +215,7 @@ impl AuditHistory {
         if let Some((time, _)) = copy.withdrawn
             && matches!(copy.state, CopyState::Received | CopyState::Held)
         {
-            copy.state = self.state_without_statement(&copy.hub, time, CopyState::Unanswered);
+            copy.state = self.infer_state_without_statement(&copy.hub, time, CopyState::Unanswered);
         }
     }
 
@@ -232,7 +232,7 @@ impl AuditHistory {
             stopped: None,
             destroyed: None,
             kept_on: None,
-            state: self.state_without_statement(&hub, release.time, CopyState::NoReceipt),
+            state: self.infer_state_without_statement(&hub, release.time, CopyState::NoReceipt),
         }
     }
 
@@ -247,7 +247,7 @@ impl AuditHistory {
         view: u64,
         tlp: Tlp,
     ) {
-        for event in log.effective_events(view) {
+        for event in log.list_effective_view_events(view) {
             match event.kind {
                 LeafEventKind::Withdrawn(reason, _) => {
                     // The sender took the view back, which affects everyone to whom it was addressed.
@@ -296,7 +296,7 @@ fn is_supersession(event: &LeafEvent) -> bool {
 impl LogHistory {
     /// Returns a view's events, without supersessions if it was also withdrawn: they ask for no destruction, so a
     /// withdrawal's delay must not count from them.
-    fn effective_events(&self, view: u64) -> impl Iterator<Item = &LeafEvent> {
+    fn list_effective_view_events(&self, view: u64) -> impl Iterator<Item = &LeafEvent> {
         let is_withdrawn = self
             .events_for_leaf(view)
             .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));

@@ -15,7 +15,7 @@ use crate::verifier_key;
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn policy_lines(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<String, String> {
     let bundle = Bundle::open(source).map_err(|e| crate::formatting::format_error(&e))?;
-    let roster = membership::verify_or_explain(&bundle, consortium)?.current();
+    let roster = membership::verify_rosters_or_fail(&bundle, consortium)?.current();
     let mut out = format!("# consortium {consortium}, roster version {}\n", roster.version());
     for hub in roster.active_hubs() {
         let newest = hub.current_log().and_then(|log| Some((log, log.keys_at(bundle.manifest().created)?)));

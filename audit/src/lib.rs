@@ -71,6 +71,7 @@ mod receipts;
 mod records;
 mod release;
 pub mod replay;
+mod replay_inputs;
 mod replicas;
 pub mod report;
 mod request;

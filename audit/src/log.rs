@@ -96,22 +96,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         let manifest = read_log_manifest(bundle, listed)?;
         check_manifest_identity(cx, &manifest, listed)?;
 
-        // The roster (the signed list of members) says who owns the log. An unlisted log is reported, but still replayed.
-        let mut owner = None;
-        let mut entry = None;
-        if let Some(chain) = &cx.chain {
-            if let Some((hub, log)) = find_log_entry(chain, &listed.log) {
-                check_manifest_against_roster(&manifest, hub, log)?;
-                owner = Some(build_log_owner(chain, hub, &listed.log));
-                entry = Some(log.clone());
-            } else {
-                accumulator.findings.of_log(
-                    Verdict::Unanchored,
-                    &listed.log,
-                    "no roster of the consortium lists this log",
-                );
-            }
-        }
+        let (owner, entry) = verify_roster_listing(cx, &manifest, &listed.log, accumulator)?.unzip();
 
         // Begin with an empty Merkle tree and no verified signatures. Both grow as the entries are read.
         let tree = TreeBuilder::new(bundle, paths);
@@ -151,8 +136,8 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             return Err(LogReplayError::StrayCheckpoint(path));
         }
         self.tree.verify_partial_tiles()?;
-        let checkpoint = self.take_final_checkpoint(records.accumulator)?;
-        self.into_replay(&checkpoint, records.run_whole_log_checks()?)
+        let checkpoint = self.take_and_check_final_checkpoint(records.accumulator)?;
+        self.into_replay(&checkpoint, records.finish_checks_and_collect_results()?)
     }
 
     /// Verifies the next file of a log: file `number`, which holds `width` entries (at most 256). Each entry is
@@ -200,7 +185,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         checkpoints: &mut Peekable<impl Iterator<Item = String>>,
     ) -> Result<(), LogReplayError> {
         while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
-            self.verify_checkpoint(&path)?;
+            self.verify_and_record_checkpoint(&path)?;
         }
         Ok(())
     }
@@ -239,7 +224,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
 
     /// Returns the newest verified checkpoint. It must be the log's `checkpoint` file and cover all leaves, unless that
     /// file was signed with superseded keys: then the log is reported as incomplete.
-    fn take_final_checkpoint(
+    fn take_and_check_final_checkpoint(
         &mut self,
         accumulator: &mut ReplayAccumulator,
     ) -> Result<SignedCheckpoint, LogReplayError> {
@@ -260,29 +245,12 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     /// Verifies the checkpoint at `path`: a hub's signed statement of its log's size and root hash. It must be
     /// signed with both of the hub's keys that were valid at its time, and cover exactly the entries read so far.
     /// If so, it becomes the newest verified checkpoint. One made with replaced keys is set aside without an error.
-    fn verify_checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
-        let note_error = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
+    fn verify_and_record_checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
         let bytes = self.bundle.require(path)?;
-        let note = std::str::from_utf8(&bytes).map_err(|_| note_error(NoteError::Checkpoint))?;
-
-        // The time is not verified yet. It only selects the keys, whose signatures then cover it.
-        let (_, time) = SignedCheckpoint::claims(note).map_err(note_error)?;
-        let keys = self.keys_at(time).ok_or_else(|| LogReplayError::NoKeys { path: path.to_owned(), time })?;
-
-        // A checkpoint under superseded keys proves nothing, but does not make the log invalid either.
-        let signed = match SignedCheckpoint::open(note, &self.listed.origin, keys, &Verifier) {
-            Err(_) if self.is_signed_with_expired_keys(note, time) => {
-                self.ignored_checkpoint = Some(bytes);
-                return Ok(());
-            }
-            signed => signed.map_err(note_error)?,
-        };
-
-        // Likewise if the signatures fit the stated time, but the log has already moved on to newer keys.
-        if self.extends_with_superseded_keys(time) {
+        let Some(signed) = self.verify_checkpoint_signatures(path, &bytes)? else {
             self.ignored_checkpoint = Some(bytes);
             return Ok(());
-        }
+        };
 
         // What was signed must be the Merkle tree that we rebuilt from the log's entries.
         if signed.checkpoint.size.0 != self.tree.size() || signed.checkpoint.root != self.tree.root()? {
@@ -292,6 +260,27 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         self.checkpoints += 1;
         self.newest = Some((signed, bytes));
         Ok(())
+    }
+
+    /// Verifies a checkpoint's signatures. `None` if its keys are superseded: it then proves nothing, but is not a forgery.
+    fn verify_checkpoint_signatures(
+        &self,
+        path: &str,
+        bytes: &[u8],
+    ) -> Result<Option<SignedCheckpoint>, LogReplayError> {
+        let note_error = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
+        let note = std::str::from_utf8(bytes).map_err(|_| note_error(NoteError::Checkpoint))?;
+
+        // The time is not verified yet. It only selects the keys, whose signatures then cover it.
+        let (_, time) = SignedCheckpoint::claims(note).map_err(note_error)?;
+        let keys = self.keys_at(time).ok_or_else(|| LogReplayError::NoKeys { path: path.to_owned(), time })?;
+
+        match SignedCheckpoint::open(note, &self.listed.origin, keys, &Verifier) {
+            Ok(_) if self.extends_with_superseded_keys(time) => Ok(None),
+            Ok(signed) => Ok(Some(signed)),
+            Err(_) if self.is_signed_with_expired_keys(note, time) => Ok(None),
+            Err(error) => Err(note_error(error)),
+        }
     }
 
     /// Whether a checkpoint extends the log with superseded keys. Someone who stole the old keys could backdate checkpoints.
@@ -330,6 +319,24 @@ fn check_manifest_identity(
         return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
     }
     Ok(())
+}
+
+/// Checks a log's manifest against the roster, and returns the log's owner and entry there. An unlisted log is
+/// reported, but can still be replayed.
+fn verify_roster_listing(
+    cx: &ReplayContext<'_>,
+    manifest: &LogManifest,
+    log: &LogId,
+    accumulator: &mut ReplayAccumulator,
+) -> Result<Option<(LogOwner, LogEntry)>, LogReplayError> {
+    let Some(chain) = &cx.chain else { return Ok(None) };
+    let Some((hub, entry)) = find_log_entry(chain, log) else {
+        accumulator.findings.of_log(Verdict::Unanchored, log, "no roster of the consortium lists this log");
+        return Ok(None);
+    };
+
+    check_manifest_against_roster(manifest, hub, entry)?;
+    Ok(Some((build_log_owner(chain, hub, log), entry.clone())))
 }
 
 /// Checks that the log's manifest has the origin, hub and keys that the roster lists.

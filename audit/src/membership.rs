@@ -71,7 +71,7 @@ fn report_unusable_chain(chain: Option<&RosterChain>, findings: &mut Findings) {
 }
 
 /// Like [`verify_rosters`], with the first finding as the error.
-pub(crate) fn verify_or_explain(bundle: &Bundle<'_>, consortium: &ConsortiumId) -> Result<RosterChain, String> {
+pub(crate) fn verify_rosters_or_fail(bundle: &Bundle<'_>, consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let mut findings = Findings::default();
     let chain = verify_rosters(bundle, consortium, &mut findings);
     chain.ok_or_else(|| findings.into_parts().0.into_iter().next().map(|finding| finding.what).unwrap_or_default())

@@ -36,7 +36,7 @@ pub(crate) struct MembershipPeriod {
 
 /// Returns all membership periods, sorted by kind, country, name and time.
 pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeriod> {
-    // The root is no member, so it is listed only if it has changed.
+    // The root is not a member, so it is listed only if it has changed.
     let lists_root = !chain.root_replacements().is_empty();
 
     let mut periods: Vec<MembershipPeriod> = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
     for roster in chain.in_force() {
         let mut listings = list_members(roster);
         if lists_root {
-            listings.push(root_listing(roster));
+            listings.push(build_root_ca_listing(roster));
         }
         start_and_end_periods(&mut periods, &mut ongoing, listings, roster);
     }
@@ -88,7 +88,7 @@ fn start_and_end_periods(
     }
 }
 
-fn root_listing(roster: &VerifiedRoster) -> MemberListing {
+fn build_root_ca_listing(roster: &VerifiedRoster) -> MemberListing {
     let roles = format!("certificate {}", data_encoding::HEXLOWER.encode(&roster.body().root_certificate));
     MemberListing { kind: MemberKind::Root, country: None, name: "root CA".to_owned(), status: "active", roles }
 }

@@ -58,21 +58,26 @@ impl HubNameTable {
     pub(crate) fn resolve_names(&self, names: &[String]) -> Result<Vec<HubId>, String> {
         let mut found = Vec::new();
         for text in names {
-            let is_match = |(id, name): &(&HubId, &HubNameEntry)| {
-                [&name.country, &name.domain, &id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(text))
-            };
-            let before = found.len();
-            found.extend(self.0.iter().filter(is_match).map(|(id, _)| *id));
-            if found.len() == before {
-                let known: Vec<String> =
-                    self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();
-                return Err(format!(
-                    "unknown hub `{}`; the roster lists: {}",
-                    sanitise_for_terminal(text),
-                    known.join(", ")
-                ));
+            let hubs = self.find_hubs_by_name(text);
+            if hubs.is_empty() {
+                return Err(self.describe_unknown_hub(text));
             }
+            found.extend(hubs);
         }
         Ok(found)
+    }
+
+    /// Returns the hubs whose country code, domain or id is `text`, ignoring case.
+    fn find_hubs_by_name(&self, text: &str) -> Vec<HubId> {
+        let is_match = |(id, name): &(&HubId, &HubNameEntry)| {
+            [&name.country, &name.domain, &id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(text))
+        };
+        self.0.iter().filter(is_match).map(|(id, _)| *id).collect()
+    }
+
+    /// Says that no hub is called `text`, and lists the known ones.
+    fn describe_unknown_hub(&self, text: &str) -> String {
+        let known: Vec<String> = self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();
+        format!("unknown hub `{}`; the roster lists: {}", sanitise_for_terminal(text), known.join(", "))
     }
 }

@@ -23,20 +23,20 @@ pub(crate) fn collect_notices(cx: &ReplayContext<'_>, replays: &ReplaysByLog) ->
 
     let mut notices = Vec::new();
     for log in &logs {
-        let silences = log.records.silences.iter();
-        notices.extend(silences.map(|&(from, until)| Notice::Silence {
-            origin: log.listed.origin.to_string(),
-            from,
-            until,
-        }));
+        for &(from, until) in &log.records.silences {
+            notices.push(Notice::Silence { origin: log.listed.origin.to_string(), from, until });
+        }
     }
     notices.extend(cx.chain.iter().flat_map(|chain| find_expired_rosters(chain, &logs)));
 
-    notices.retain(|notice| {
-        let (Notice::Silence { from, until, .. } | Notice::ExpiredRoster { from, until, .. }) = notice;
-        cx.period.since.is_none_or(|start| start.0 <= *until) && cx.period.until.is_none_or(|end| *from <= end.0)
-    });
+    notices.retain(|notice| overlaps_audited_period(cx, notice));
     notices
+}
+
+/// Whether any of the time that `notice` is about lies in the audited period.
+fn overlaps_audited_period(cx: &ReplayContext<'_>, notice: &Notice) -> bool {
+    let (Notice::Silence { from, until, .. } | Notice::ExpiredRoster { from, until, .. }) = notice;
+    cx.period.since.is_none_or(|start| start.0 <= *until) && cx.period.until.is_none_or(|end| *from <= end.0)
 }
 
 fn find_expired_rosters(chain: &RosterChain, logs: &[&LogReplay]) -> Vec<Notice> {

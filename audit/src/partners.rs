@@ -64,13 +64,13 @@ impl PartnerAgreements {
     }
 
     /// Reads the partners' roster chains that the hubs added to their bundles.
-    pub(crate) fn read_chains(&mut self, bundles: &[Bundle<'_>], findings: &mut Findings) {
+    pub(crate) fn load_partner_roster_chains(&mut self, bundles: &[Bundle<'_>], findings: &mut Findings) {
         let partners: BTreeSet<ConsortiumId> = self.entries().map(|partner| partner.consortium).collect();
         for consortium in &partners {
             let path = format!("{PARTNERS_DIRECTORY}/{consortium}.cbor");
             for bundle in bundles {
                 match read_partner_chain(bundle, &path, consortium) {
-                    Ok(Some(chain)) => self.add_chain(chain, findings),
+                    Ok(Some(chain)) => self.merge_roster_chain(chain, findings),
                     Ok(None) => {}
                     Err(reason) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}")),
                 }
@@ -79,7 +79,7 @@ impl PartnerAgreements {
     }
 
     /// Keeps the longest roster chain of each consortium, and reports chains that diverge.
-    pub(crate) fn add_chain(&mut self, chain: RosterChain, findings: &mut Findings) {
+    pub(crate) fn merge_roster_chain(&mut self, chain: RosterChain, findings: &mut Findings) {
         let consortium = chain.founding().consortium();
         let Some(known) = self.chains.remove(&consortium) else {
             self.chains.insert(consortium, chain);
@@ -135,7 +135,7 @@ impl PartnerAgreements {
     }
 
     /// Whether the hub has the role that this link type (bridge or air gap) requires, in any roster that it may have used.
-    pub(crate) fn has_role_for(&self, transfer: &TransferContext, link: PartnerLinkKind) -> bool {
+    pub(crate) fn has_role_for_link(&self, transfer: &TransferContext, link: PartnerLinkKind) -> bool {
         self.candidate_rosters(transfer)
             .any(|(roster, _)| roster.hub(&transfer.hub).is_some_and(|hub| PartnerLinkKind::for_hub(hub) == link))
     }

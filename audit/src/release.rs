@@ -78,7 +78,7 @@ pub(crate) fn evaluate_release(
         let fault = "the decision table of this RELEASE is not shown".to_owned();
         return ReleaseEvaluation::without_table(index, share, Verdict::Incomplete, fault);
     };
-    let table = match decode_table(bytes, &share) {
+    let table = match verify_and_decode_table(bytes, &share) {
         Ok(table) => table,
         Err((verdict, fault)) => return ReleaseEvaluation::without_table(index, share, verdict, fault),
     };
@@ -99,7 +99,7 @@ pub(crate) fn evaluate_release(
         }
     };
 
-    let description = describe_table(&table, bytes, decisions);
+    let description = describe_decision_table(&table, bytes, decisions);
     let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
 
     // The release stays open until the entries that carry it out have been compared with it.
@@ -108,7 +108,7 @@ pub(crate) fn evaluate_release(
 }
 
 /// Decodes a decision table, after checking that it is the one that the RELEASE names.
-fn decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<ReleaseAudit, (Verdict, String)> {
+fn verify_and_decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<ReleaseAudit, (Verdict, String)> {
     if <[u8; 32]>::from(Sha256::digest(bytes)) != share.audit_digest {
         return Err((Verdict::Invalid, "the RELEASE names another decision table".to_owned()));
     }
@@ -151,7 +151,7 @@ fn replay_decisions(table: &ReleaseAudit, policies: &BundleSet) -> Result<u64, (
 }
 
 /// Summarises a decision table in one sentence. `decisions` is `None` if the replay did not confirm it.
-fn describe_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option<u64>) -> String {
+fn describe_decision_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option<u64>) -> String {
     let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
     let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
     let kind = if table.is_history() { "history release" } else { "release" };
@@ -198,7 +198,7 @@ fn compare_with_roster(
     if table.approval.as_ref().is_some_and(|approval| chain.by_digest(&approval.roster).is_none()) {
         faults.push((Verdict::Invalid, "approved under a roster that is not the consortium's".to_owned()));
     }
-    faults.extend(compare_hubs(table, origin, roster));
+    faults.extend(compare_hubs_with_roster(table, origin, roster));
     faults
 }
 
@@ -218,29 +218,34 @@ fn find_undecided_hub<'r>(
 /// wrote `table` itself, so it is compared with `roster`, the signed list of members. For example, a false country
 /// for a recipient could get around a rule that limits data to certain countries. Returns one fault for each
 /// mismatch.
-fn compare_hubs(table: &ReleaseAudit, origin: Option<&HubId>, roster: &VerifiedRoster) -> Vec<(Verdict, String)> {
-    let mut faults = Vec::new();
-
-    // The sender must be a member, and must have decided on every other member.
-    let sender = origin.and_then(|id| roster.hub(id));
-    if origin.is_some() && sender.is_none() {
-        faults.push((Verdict::Invalid, "decided by a hub that its roster does not list".to_owned()));
-    }
-    if let Some(hub) = find_undecided_hub(table, origin, roster) {
-        faults.push((Verdict::Invalid, format!("hub {} is in the roster but not in the decision table", hub.id)));
-    }
-
-    // Sharing rules can depend on the sender's country.
-    if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
-        faults.push((Verdict::Invalid, "the decision table states the wrong country for the deciding hub".to_owned()));
-    }
+fn compare_hubs_with_roster(
+    table: &ReleaseAudit,
+    origin: Option<&HubId>,
+    roster: &VerifiedRoster,
+) -> Vec<(Verdict, String)> {
+    let mut faults = find_sender_faults(table, origin, roster);
 
     // Every recipient must be a member, and be described as the roster describes it.
     for recipient in &table.recipients {
         if !roster.hub(&recipient.hub).is_some_and(|hub| matches_roster_entry(recipient, hub)) {
-            let message = format!("the decision table's entry for hub {} does not match the roster", recipient.hub);
-            faults.push((Verdict::Invalid, message));
+            faults.push(format!("the decision table's entry for hub {} does not match the roster", recipient.hub));
         }
+    }
+    faults.into_iter().map(|fault| (Verdict::Invalid, fault)).collect()
+}
+
+/// Checks that the sender is a member, decided on every other member, and stated its own country correctly.
+fn find_sender_faults(table: &ReleaseAudit, origin: Option<&HubId>, roster: &VerifiedRoster) -> Vec<String> {
+    let mut faults = Vec::new();
+    let sender = origin.and_then(|id| roster.hub(id));
+    if origin.is_some() && sender.is_none() {
+        faults.push("decided by a hub that its roster does not list".to_owned());
+    }
+    if let Some(hub) = find_undecided_hub(table, origin, roster) {
+        faults.push(format!("hub {} is in the roster but not in the decision table", hub.id));
+    }
+    if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
+        faults.push("the decision table states the wrong country for the deciding hub".to_owned());
     }
     faults
 }

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_policy::{BundleSet, PolicyBundle};
-use cresset_protocol::ids::{ConsortiumId, HubId};
-use cresset_protocol::log::bundle::policy_path;
+use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
@@ -19,20 +17,22 @@ use crate::finding::Findings;
 use crate::formatting::format_error;
 use crate::history::AuditHistory;
 use crate::log::ReplaysByLog;
-use crate::names::HubNameTable;
 use crate::partners::PartnerAgreements;
 use crate::progress::{ReplayStage, StageProgress};
+use crate::replay_inputs::{
+    determine_consortium, load_policies, resolve_concerned_hubs, verify_and_select_longest_chain,
+    verify_bundle_signatures,
+};
 use crate::replicas::Replicas;
 use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Report, ReportParts, RosterReport};
 pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
 use crate::scope::AuditScope;
-use crate::signature::VerifiedBundleSignature;
 pub use crate::silence::STALE_SECONDS;
 use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
-use crate::{coverage, fetches, membership, notices, receipts, transfer_checks};
+use crate::{coverage, fetches, notices, receipts, transfer_checks};
 
 pub use self::{
     ReplayOptions as Options, ReplayOutput as Examined, ReplayRequest as Request, RetainedData as Keep,
@@ -138,9 +138,9 @@ struct ConsortiumBundles<'s> {
 
 impl<'s> ConsortiumBundles<'s> {
     fn new(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
-        let chain = select_longest_chain(&bundles, &consortium, &mut accumulator.findings);
+        let chain = verify_and_select_longest_chain(&bundles, &consortium, &mut accumulator.findings);
         let mut agreements = PartnerAgreements::from_chain(chain.as_ref());
-        agreements.read_chains(&bundles, &mut accumulator.findings);
+        agreements.load_partner_roster_chains(&bundles, &mut accumulator.findings);
         Self { consortium, bundles, chain, agreements, accumulator }
     }
 
@@ -167,9 +167,9 @@ impl<'s> ConsortiumBundles<'s> {
         sides
     }
 
-    fn add_chains(&mut self, chains: &[RosterChain]) {
+    fn merge_partner_roster_chains(&mut self, chains: &[RosterChain]) {
         for chain in chains.iter().filter(|chain| chain.founding().consortium() != self.consortium) {
-            self.agreements.add_chain(chain.clone(), &mut self.accumulator.findings);
+            self.agreements.merge_roster_chain(chain.clone(), &mut self.accumulator.findings);
         }
     }
 
@@ -193,9 +193,9 @@ impl<'s> ConsortiumBundles<'s> {
         let bundled = partners.iter().chain([&*self]).filter_map(|side| side.chain.clone());
         let chains: Vec<RosterChain> = bundled.chain(supplied.iter().cloned()).collect();
         for side in partners {
-            side.add_chains(&chains);
+            side.merge_partner_roster_chains(&chains);
         }
-        self.add_chains(&chains);
+        self.merge_partner_roster_chains(&chains);
     }
 
     /// Replays each partner's bundles by themselves, and reports those that are not fully verified.
@@ -251,7 +251,7 @@ fn replay_consortium(
         agreements,
 
         // The logs whose private records we have, because their owner exported them.
-        opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
+        opened: bundles.iter().filter_map(Bundle::find_proven_own_log).map(|listed| listed.log).collect(),
         trees: replicas.trees(),
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
@@ -268,7 +268,8 @@ fn replay_consortium(
     // Whatever a hub received, downloaded or exchanged with a partner must match the sender's records.
     receipts::check_receipts(&cx, &mut replays, &mut accumulator.findings);
     fetches::check_and_record_fetches(&cx, &mut replays, &mut accumulator);
-    let transfers = transfer_checks::check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
+    let transfers =
+        transfer_checks::collect_and_check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
 
     // Nothing may be missing that signed data proves to exist.
     coverage::check_coverage(&cx, &replicas, &mut replays, &mut accumulator.findings);
@@ -364,35 +365,6 @@ fn build_report_without_replay(
     Report::from_parts(request, options, ReportParts::default(), accumulator)
 }
 
-fn verify_bundle_signatures(
-    bundles: &[Bundle<'_>],
-    chain: Option<&RosterChain>,
-    findings: &mut Findings,
-) -> BTreeMap<[u8; 32], VerifiedBundleSignature> {
-    let mut verified = BTreeMap::new();
-    let Some(chain) = chain else { return verified };
-    for bundle in bundles {
-        match VerifiedBundleSignature::verify(bundle, chain) {
-            Ok(signed) => verified.extend(signed.map(|signed| (bundle.digest(), signed))),
-            Err(why) => findings.of_bundle(Verdict::Invalid, format!("invalid bundle signature: {why}")),
-        }
-    }
-    verified
-}
-
-fn resolve_concerned_hubs(
-    options: &ReplayOptions<'_>,
-    chain: Option<&RosterChain>,
-    findings: &mut Findings,
-) -> Vec<HubId> {
-    let found =
-        chain.map_or(Ok(Vec::new()), |chain| HubNameTable::from_chain(chain).resolve_names(&options.concerning));
-    found.unwrap_or_else(|unknown| {
-        findings.of_bundle(Verdict::Incomplete, unknown);
-        Vec::new()
-    })
-}
-
 /// Opens the hubs' exports (bundles), verifies their files, and returns the intact ones without duplicates. A
 /// damaged bundle is a result of the audit, and is reported in `findings`. One that cannot be read at all is an
 /// error, which identifies it by its position in `sources`, counted from `first`.
@@ -419,79 +391,14 @@ fn open_bundles<'s>(
         findings.of_bundle(verdict, format!("{message}; nothing was replayed: get a fresh copy of the bundle"));
     }
 
-    // If a bundle was given twice, keep the signed copy: equal bundles sort together with the signed one
-    // in front, and `dedup_by_key` keeps the first.
-    bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
-    bundles.dedup_by_key(|bundle| bundle.digest());
+    remove_duplicate_bundles(&mut bundles);
     Ok(bundles)
 }
 
-/// Returns the consortium id to verify against. A mismatch is UNANCHORED, since it suggests a typo or mix-up, not tampering.
-fn determine_consortium(
-    request: &ReplayRequest<'_>,
-    bundles: &[Bundle<'_>],
-    findings: &mut Findings,
-) -> Option<ConsortiumId> {
-    let expected = request.consortium.or(bundles.first().map(|bundle| bundle.manifest().consortium))?;
-    let others: BTreeSet<ConsortiumId> = bundles.iter().map(|bundle| bundle.manifest().consortium).collect();
-    for found in others.into_iter().filter(|found| *found != expected) {
-        let message = format!(
-            "a bundle is of another consortium, {found}, not {expected}: check the id and the bundles that you named"
-        );
-        findings.of_bundle(Verdict::Unanchored, message);
-    }
-    Some(expected)
-}
-
-/// Returns the longest roster chain in the bundles, and reports chains that diverge.
-fn select_longest_chain(
-    bundles: &[Bundle<'_>],
-    consortium: &ConsortiumId,
-    findings: &mut Findings,
-) -> Option<RosterChain> {
-    let mut longest: Option<RosterChain> = None;
-    for bundle in bundles {
-        let Some(chain) = membership::verify_rosters(bundle, consortium, findings) else { continue };
-        if let Some(other) = &longest {
-            report_diverging_chains(&chain, other, findings);
-        }
-
-        let longer = longest.as_ref().is_none_or(|known| known.current().version() < chain.current().version());
-        if longer {
-            longest = Some(chain);
-        }
-    }
-    longest
-}
-
-/// Reports a roster that only the shorter chain has. That chain may end before a conflict was resolved, so a subset is enough.
-fn report_diverging_chains(chain: &RosterChain, other: &RosterChain, findings: &mut Findings) {
-    let (short, long) =
-        if chain.current().version() < other.current().version() { (chain, other) } else { (other, chain) };
-    if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
-        let message = format!("two rosters of version {}, both signed by a quorum", twin.version());
-        findings.of_bundle(Verdict::Diverged, message);
-    }
-}
-
-pub(crate) fn load_policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {
-    let mut policies = BundleSet::with_baseline();
-    for bundle in bundles {
-        for path in bundle.below("policy/") {
-            let parsed = bundle.require(path).map_err(|e| format_error(&e));
-            let parsed = parsed.and_then(|bytes| PolicyBundle::from_bytes(&bytes).map_err(|e| format_error(&e)));
-            match parsed {
-                Ok(policy) if policy_path(&policy.digest()) == path => {
-                    policies.insert(policy);
-                }
-                Ok(_) => {
-                    findings.of_bundle(Verdict::Invalid, format!("`{path}` does not match the digest in its name"))
-                }
-                Err(reason) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}")),
-            }
-        }
-    }
-    policies
+/// Sorts the bundles by digest, and keeps one copy of each: the signed one, which sorts first.
+fn remove_duplicate_bundles(bundles: &mut Vec<Bundle<'_>>) {
+    bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
+    bundles.dedup_by_key(|bundle| bundle.digest());
 }
 
 /// Reports logs without a trust anchor. Only a consortium id or policy file from the auditor counts, never the bundle itself.

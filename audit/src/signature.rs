@@ -53,7 +53,7 @@ impl VerifiedBundleSignature {
 
         // Hubs change their keys over time. Use those that were valid when the bundle was made.
         if !log.keys_at(manifest.created).is_some_and(|keys| signature.is_by(keys, &Verifier)) {
-            // The hub's keys of another period prove nothing, but are no forgery: treat the bundle as unsigned.
+            // The hub's keys of another period prove nothing, but are not a forgery: treat the bundle as unsigned.
             if log.keys.iter().any(|period| signature.is_by(&period.keys, &Verifier)) {
                 return Ok(None);
             }

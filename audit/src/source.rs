@@ -52,13 +52,13 @@ impl DirectoryBundle {
         max: usize,
         out: &mut BTreeSet<String>,
     ) -> Result<(), SourceError> {
-        for entry in std::fs::read_dir(self.0.join(directory)).map_err(|e| io_error(directory, &e))? {
-            let entry = entry.map_err(|e| io_error(directory, &e))?;
+        for entry in std::fs::read_dir(self.0.join(directory)).map_err(|e| convert_io_error(directory, &e))? {
+            let entry = entry.map_err(|e| convert_io_error(directory, &e))?;
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| may_be_in_bundle(name, depth)) else { continue };
             let path = if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") };
             // `file_type` does not follow symbolic links, so a link is listed but never entered.
-            if !entry.file_type().map_err(|e| io_error(&path, &e))?.is_dir() {
+            if !entry.file_type().map_err(|e| convert_io_error(&path, &e))?.is_dir() {
                 out.insert(path);
             } else if depth < DEPTH_MAX {
                 self.collect_paths(&path, depth + 1, max, out)?;
@@ -90,15 +90,15 @@ impl BundleSource for DirectoryBundle {
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
         // Checked before opening, which would block on a FIFO.
-        if !std::fs::symlink_metadata(self.0.join(path)).map_err(|e| io_error(path, &e))?.is_file() {
+        if !std::fs::symlink_metadata(self.0.join(path)).map_err(|e| convert_io_error(path, &e))?.is_file() {
             return Err(SourceError::NotPlain(path.to_owned()));
         }
-        let file = std::fs::File::open(self.0.join(path)).map_err(|e| io_error(path, &e))?;
-        let len = file.metadata().map_err(|e| io_error(path, &e))?.len();
+        let file = std::fs::File::open(self.0.join(path)).map_err(|e| convert_io_error(path, &e))?;
+        let len = file.metadata().map_err(|e| convert_io_error(path, &e))?.len();
         check_size(path, len, max)?;
         let mut out = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
         // Limit the read too, because the file may have grown since its size was checked.
-        file.take(max as u64 + 1).read_to_end(&mut out).map_err(|e| io_error(path, &e))?;
+        file.take(max as u64 + 1).read_to_end(&mut out).map_err(|e| convert_io_error(path, &e))?;
         check_size(path, out.len() as u64, max).map(|()| out)
     }
 }
@@ -107,7 +107,7 @@ fn check_size(path: &str, len: u64, max: usize) -> Result<(), SourceError> {
     if len > max as u64 { Err(SourceError::TooLarge { path: path.to_owned(), max }) } else { Ok(()) }
 }
 
-fn io_error(path: &str, error: &std::io::Error) -> SourceError {
+fn convert_io_error(path: &str, error: &std::io::Error) -> SourceError {
     SourceError::Io { path: path.to_owned(), kind: error.kind() }
 }
 
@@ -138,7 +138,7 @@ impl BundleSource for InMemoryBundle {
     }
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
-        let content = self.0.get(path).ok_or_else(|| io_error(path, &std::io::ErrorKind::NotFound.into()))?;
+        let content = self.0.get(path).ok_or_else(|| convert_io_error(path, &std::io::ErrorKind::NotFound.into()))?;
         check_size(path, content.len() as u64, max).map(|()| content.clone())
     }
 }

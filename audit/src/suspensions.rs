@@ -37,7 +37,7 @@ impl Suspensions {
     pub(crate) fn read(bundles: &[Bundle<'_>], chain: Option<&RosterChain>, findings: &mut Findings) -> Self {
         let mut suspensions = Vec::new();
         for bundle in bundles {
-            match read_suspensions(bundle, chain, findings) {
+            match read_verified_suspensions(bundle, chain, findings) {
                 Ok(verified) => suspensions.extend(verified),
                 Err(fault) => findings.of_bundle(Verdict::Invalid, fault),
             }
@@ -51,18 +51,7 @@ impl Suspensions {
 
     /// Explains why `hub` was excluded from releases at time `at`.
     pub(crate) fn explain_exclusion(&self, hub: &HubId, at: UnixSeconds) -> String {
-        let mut previous = None;
-        let mut in_force = None;
-        for body in self.0.iter().filter(|body| body.hub == *hub && body.issued <= at) {
-            // The list is sorted, so the first statement of each suspension has the earliest end time.
-            let suspension = Some((body.issued, &body.role));
-            if suspension != previous && at < body.until {
-                in_force = Some(body);
-            }
-            previous = suspension;
-        }
-
-        match in_force {
+        match self.find_suspension_in_force(hub, at) {
             Some(body) => {
                 format!("suspended by `{}`: {}", sanitise_for_terminal(&body.role), sanitise_for_terminal(&body.reason))
             }
@@ -72,10 +61,16 @@ impl Suspensions {
         }
     }
 
+    /// Returns the latest suspension of `hub` that had begun and not ended at time `at`.
+    fn find_suspension_in_force(&self, hub: &HubId, at: UnixSeconds) -> Option<&SuspensionBody> {
+        // The list is sorted, so the first statement of each suspension has the earliest end time.
+        let mut shortest = self.0.chunk_by(is_same_suspension).filter_map(|statements| statements.first());
+        shortest.rfind(|body| body.hub == *hub && body.issued <= at && at < body.until)
+    }
+
     pub(crate) fn to_reports(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
         let domain = |hub: &HubId| chain.current().hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
-        // An officer lifts a suspension by signing it again with an earlier end.
-        let suspensions = self.0.chunk_by(|a, b| (a.issued, a.hub, &a.role) == (b.issued, b.hub, &b.role));
+        let suspensions = self.0.chunk_by(is_same_suspension);
         let to_report = |statements: &[SuspensionBody]| {
             let shortest = statements.first()?;
             let original = statements.last()?;
@@ -92,8 +87,13 @@ impl Suspensions {
     }
 }
 
+/// Whether two statements are about one suspension. An officer lifts it by signing it again with an earlier end.
+fn is_same_suspension(a: &SuspensionBody, b: &SuspensionBody) -> bool {
+    (a.issued, a.hub, &a.role) == (b.issued, b.hub, &b.role)
+}
+
 /// Returns a bundle's valid suspensions, and reports the others. Fails if their file is damaged.
-fn read_suspensions(
+fn read_verified_suspensions(
     bundle: &Bundle<'_>,
     chain: Option<&RosterChain>,
     findings: &mut Findings,

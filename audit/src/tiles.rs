@@ -52,7 +52,7 @@ impl<'a> TreeBuilder<'a> {
             let root = self.open.root();
             self.open = Frontier::new();
             self.complete.append(root);
-            self.finish_full_tile(0, root)?;
+            self.verify_tile_and_propagate_root(0, root)?;
         }
         Ok(hash)
     }
@@ -73,7 +73,7 @@ impl<'a> TreeBuilder<'a> {
     }
 
     /// Returns the hash of an earlier leaf, from the current tile or an already verified one.
-    pub(crate) fn earlier_leaf_hash(&self, index: LeafIndex) -> Option<NodeHash> {
+    pub(crate) fn read_earlier_leaf_hash(&self, index: LeafIndex) -> Option<NodeHash> {
         let position = usize::try_from(index.0 % TILE_WIDTH).ok()?;
         let row = self.rows.first()?;
         if row.tile == index.0 / TILE_WIDTH {
@@ -83,7 +83,7 @@ impl<'a> TreeBuilder<'a> {
         read_tile(self.bundle, self.paths, tile, TILE_WIDTH)?.get(position).copied()
     }
 
-    fn finish_full_tile(&mut self, level: u8, root: NodeHash) -> Result<(), TreeReplayError> {
+    fn verify_tile_and_propagate_root(&mut self, level: u8, root: NodeHash) -> Result<(), TreeReplayError> {
         let Some(row) = self.rows.get_mut(usize::from(level)) else { return Ok(()) };
         let full = std::mem::take(row);
         row.tile = full.tile + 1;
@@ -93,7 +93,7 @@ impl<'a> TreeBuilder<'a> {
         above.hashes.push(root);
         if above.hashes.len() as u64 == TILE_WIDTH {
             let root = root_over(&above.hashes);
-            self.finish_full_tile(level + 1, root)?;
+            self.verify_tile_and_propagate_root(level + 1, root)?;
         }
         Ok(())
     }

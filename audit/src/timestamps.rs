@@ -107,30 +107,34 @@ pub fn verify(
     within: u64,
 ) -> Result<TimestampAudit, TimestampsError> {
     let bundle = Bundle::open(source)?;
+    let stamped_sizes = list_stamped_sizes(source)?;
 
-    // The manifest does not list the tokens. Their file names say which log and size they stamp.
+    let mut logs = Vec::new();
+    for listed in &bundle.manifest().logs {
+        let sizes = stamped_sizes.get(&listed.log).cloned().unwrap_or_default();
+        if listed.own || !sizes.is_empty() {
+            logs.push(verify_log_timestamps(source, &bundle, listed, sizes, authorities, within)?);
+        }
+    }
+    Ok(TimestampAudit { within, logs })
+}
+
+/// Lists the sizes at which each log has a token. The manifest does not list tokens, so their file names are used.
+fn list_stamped_sizes(source: &dyn BundleSource) -> Result<BTreeMap<LogId, BTreeSet<TreeSize>>, SourceError> {
     let mut stamped_sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
     for path in source.paths(2 * BUNDLE_FILES_MAX)? {
         if let Some((log, size)) = cresset_timestamp::parse_path(&path) {
             stamped_sizes.entry(log).or_default().insert(size);
         }
     }
-
-    let mut logs = Vec::new();
-    for listed in &bundle.manifest().logs {
-        let sizes = stamped_sizes.get(&listed.log).cloned().unwrap_or_default();
-        if listed.own || !sizes.is_empty() {
-            logs.push(verify_log(source, &bundle, listed, sizes, authorities, within)?);
-        }
-    }
-    Ok(TimestampAudit { within, logs })
+    Ok(stamped_sizes)
 }
 
 /// Checks a log's dates against RFC 3161 time stamps (tokens), in which one of the trusted `authorities` attests
 /// that the log's first so many entries existed at a certain time. The export has one token for each of
 /// `stamped_sizes`. Returns the accepted and rejected tokens, and the entries that were not stamped `within` that
 /// many seconds.
-fn verify_log(
+fn verify_log_timestamps(
     source: &dyn BundleSource,
     bundle: &Bundle<'_>,
     listed: &BundledLog,

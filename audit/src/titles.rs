@@ -29,7 +29,7 @@ impl ObjectTitles {
     pub(crate) fn from_bundles(bundles: &[Bundle<'_>]) -> Self {
         let mut titles = Self::default();
         for bundle in bundles {
-            let Some(own) = bundle.proven_own_log() else { continue };
+            let Some(own) = bundle.find_proven_own_log() else { continue };
             let file = bundle.read_unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
             match file.and_then(|file| parse_titles(&file.unwrap_or_default())) {
                 Ok(found) => titles.by_log.entry(own.log).or_default().extend(found),
@@ -53,7 +53,7 @@ impl ObjectTitles {
     }
 
     /// Returns notes for the report on the reliability or absence of titles.
-    pub(crate) fn reliability_notes(&self) -> Vec<String> {
+    pub(crate) fn list_reliability_notes(&self) -> Vec<String> {
         let general = if self.is_empty() {
             "There are no titles. A hub can add them with `cresset export --titles`."
         } else {

@@ -22,16 +22,16 @@ use crate::verdict::Verdict;
 /// imported, the other must have logged as exported. Moves our transfer records out of the verified logs
 /// (`replays`) into one ledger, and returns it. `partners` has the other sides' records. Mismatches are added to
 /// `findings`.
-pub(crate) fn check_transfers(
+pub(crate) fn collect_and_check_transfers(
     cx: &ReplayContext<'_>,
     replays: &mut ReplaysByLog,
     partners: &mut [AuditHistory],
     findings: &mut Findings,
 ) -> TransferLedger {
-    let mut ledger = build_ledger(cx, replays);
+    let mut ledger = move_transfers_into_ledger(cx, replays);
 
     // Our exports can be checked without a partner, against the labels that the objects' owners logged.
-    check_exports(&ledger, findings);
+    check_bridge_exports(&ledger, findings);
 
     // The rest needs the member list. A missing export proves a fault only if we have all of the sender's records,
     // so find the hubs for which we do.
@@ -41,12 +41,7 @@ pub(crate) fn check_transfers(
     for partner in partners {
         let name = cx.agreements.partner_name(&partner.transfers.consortium);
 
-        // Each of our imports must match an export of the partner.
-        let partner_exports =
-            ExportIndex::from_ledger(&partner.transfers, partner.names.hub_ids(), &partner.complete, cx.consortium);
-        for fault in partner_exports.match_imports(&format!("`{name}`"), &mut ledger, cx.public_only) {
-            findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.message);
-        }
+        check_imports_from_partner(cx, &mut ledger, partner, &name, findings);
 
         // Each of the partner's imports must match one of our exports.
         let own_exports = ExportIndex::from_ledger(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
@@ -60,8 +55,23 @@ pub(crate) fn check_transfers(
     ledger
 }
 
+/// Checks that each of our imports from `partner`, which findings call `name`, matches one of its exports.
+fn check_imports_from_partner(
+    cx: &ReplayContext<'_>,
+    ledger: &mut TransferLedger,
+    partner: &AuditHistory,
+    name: &str,
+    findings: &mut Findings,
+) {
+    let exports =
+        ExportIndex::from_ledger(&partner.transfers, partner.names.hub_ids(), &partner.complete, cx.consortium);
+    for fault in exports.match_imports(&format!("`{name}`"), ledger, cx.public_only) {
+        findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.message);
+    }
+}
+
 /// Moves the transfer records of all logs into one ledger, together with what is known about each partner.
-fn build_ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger {
+fn move_transfers_into_ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger {
     let mut logs = BTreeMap::new();
     for (log, replay) in replays.iter_mut() {
         let Some(owner) = &replay.owner else { continue };
@@ -78,11 +88,11 @@ fn build_ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferL
         partner_ids.extend(records.imports.values().map(|import| import.partner));
     }
 
-    let partners = partner_ids.into_iter().map(|id| (id, describe_partner(cx, id))).collect();
+    let partners = partner_ids.into_iter().map(|id| (id, build_partner_consortium(cx, id))).collect();
     TransferLedger { consortium: cx.consortium, logs, partners }
 }
 
-fn describe_partner(cx: &ReplayContext<'_>, consortium: ConsortiumId) -> PartnerConsortium {
+fn build_partner_consortium(cx: &ReplayContext<'_>, consortium: ConsortiumId) -> PartnerConsortium {
     let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
     let chain = cx.agreements.chains.get(&consortium);
     PartnerConsortium {
@@ -93,20 +103,10 @@ fn describe_partner(cx: &ReplayContext<'_>, consortium: ConsortiumId) -> Partner
 }
 
 /// Checks that each export to a partner consortium was allowed. Needs the origin's bundle: Transfer records have no TLP labels.
-fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
+fn check_bridge_exports(ledger: &TransferLedger, findings: &mut Findings) {
     for (log, sender) in &ledger.logs {
         for export in sender.records.exports.iter().filter(|export| export.link == PartnerLinkKind::Bridge) {
-            let ExportedItem::View { root, origin, ceiling, .. } = &export.item else { continue };
-            let Some(LogTransfers { records: origin, .. }) = ledger.logs.get(origin) else { continue };
-
-            let container = origin.containers.get(&(export.object, export.version));
-            let fault = match container.filter(|tlp| *tlp > ceiling) {
-                Some(tlp) => format!("it is {tlp}, above the ceiling, {ceiling}"),
-                None if origin.imports.contains_key(&(export.object, export.version, *root)) => {
-                    "it was itself imported, and a bridge allows only one hop".to_owned()
-                }
-                None => continue,
-            };
+            let Some(fault) = find_bridge_export_fault(ledger, export) else { continue };
 
             let object = export.object.hyphenated();
             let partner = ledger.partner_name(&export.receiver.consortium);
@@ -114,6 +114,21 @@ fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
             findings.of_leaf(Verdict::Invalid, log, export.leaf, message);
         }
     }
+}
+
+/// Says why an object was not allowed to cross a bridge, if its origin's records show that.
+fn find_bridge_export_fault(ledger: &TransferLedger, export: &LoggedExport) -> Option<String> {
+    let ExportedItem::View { root, origin, ceiling, .. } = &export.item else { return None };
+    let records = &ledger.logs.get(origin)?.records;
+
+    if let Some(tlp) = records.containers.get(&(export.object, export.version))
+        && tlp > ceiling
+    {
+        return Some(format!("it is {tlp}, above the ceiling, {ceiling}"));
+    }
+
+    let was_imported = records.imports.contains_key(&(export.object, export.version, *root));
+    was_imported.then(|| "it was itself imported, and a bridge allows only one hop".to_owned())
 }
 
 /// The exports from one consortium to another, according to the sender's logs.

@@ -27,21 +27,13 @@ impl NamedKey {
         let (name, rest) = text.split_once('+')?;
         let (id, data) = rest.split_once('+')?;
         let data = data_encoding::BASE64.decode(data.as_bytes()).ok()?;
-        let (kind, body) = data.split_first()?;
+        let id = data_encoding::HEXLOWER.decode(id.as_bytes()).ok()?;
+        if name.is_empty() || id.len() != 4 {
+            return None;
+        }
 
-        let (key, expected) = if *kind == TYPE_UNASSIGNED
-            && let Some((long_id, key)) = parse_supported_key(body)
-        {
-            let expected = KeyHint::of(name, long_id, body.get(long_id.len()..)?);
-            (key, Some(expected))
-        } else {
-            // Other key types compute their ids differently. Such keys never match, so their ids are not checked.
-            (VerifierPublicKey::Foreign(data.clone()), None)
-        };
-
-        let id = data_encoding::HEXLOWER.decode(id.as_bytes()).ok().filter(|id| id.len() == 4)?;
-        let fits = expected.is_none_or(|expected| expected.0.as_slice() == id);
-        (fits && !name.is_empty()).then(|| Self { name: name.to_owned(), key })
+        let key = parse_key_and_check_id(name, &id, &data)?;
+        Some(Self { name: name.to_owned(), key })
     }
 
     /// Whether this key is named `origin` and is one of `keys`.
@@ -61,6 +53,20 @@ pub(crate) fn format_verifier_key(origin: &str, keys: &LogKeys) -> String {
     let id = data_encoding::HEXLOWER.encode(&KeyHint::of(origin, LONG_ID_P384, key).0);
     let data = [&[TYPE_UNASSIGNED], LONG_ID_P384.as_bytes(), key].concat();
     format!("{origin}+{id}+{}", data_encoding::BASE64.encode(&data))
+}
+
+/// Parses a key that follows its type byte. Returns `None` if `data` is empty, or a supported key has another `id`.
+fn parse_key_and_check_id(name: &str, id: &[u8], data: &[u8]) -> Option<VerifierPublicKey> {
+    let (kind, body) = data.split_first()?;
+    if *kind == TYPE_UNASSIGNED
+        && let Some((long_id, key)) = parse_supported_key(body)
+    {
+        let expected = KeyHint::of(name, long_id, body.get(long_id.len()..)?);
+        return (expected.0.as_slice() == id).then_some(key);
+    }
+
+    // Other key types compute their ids differently. Such keys never match, so their ids are not checked.
+    Some(VerifierPublicKey::Foreign(data.to_vec()))
 }
 
 fn parse_supported_key(body: &[u8]) -> Option<(&'static str, VerifierPublicKey)> {

@@ -89,8 +89,8 @@ impl OpenRelease {
     }
 
     /// Counts an undisclosed leaf as a PUBLISH if the release still expects one of this kind. Returns the candidate views.
-    pub(crate) fn count_unopened_view(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
-        if self.outstanding_views() == 0 {
+    pub(crate) fn count_and_match_unopened_view(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
+        if self.count_outstanding_views() == 0 {
             return None;
         }
 
@@ -114,7 +114,7 @@ impl OpenRelease {
         Some(self.views.as_ref()?.iter().flat_map(|view| &view.hubs).copied().collect())
     }
 
-    pub(crate) fn outstanding_views(&self) -> u32 {
+    pub(crate) fn count_outstanding_views(&self) -> u32 {
         self.share.views.saturating_sub(self.published)
     }
 

@@ -47,7 +47,7 @@ pub(super) struct AuditArgs {
     #[arg(long, value_name = "BUNDLE")]
     partner_bundle: Vec<PathBuf>,
     /// Consortium id for a `--partner-bundle` that the roster does not list, such as an isolated network's. Repeatable.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium, requires = "partner_bundle")]
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id, requires = "partner_bundle")]
     partner_consortium: Vec<ConsortiumId>,
     /// Exit with 0 for this verdict or a better one.
     #[arg(long, value_name = "LEVEL")]
@@ -57,7 +57,7 @@ pub(super) struct AuditArgs {
 #[derive(Args)]
 pub(super) struct RequirementArgs {
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
     consortium: Option<ConsortiumId>,
     /// Witness policy (C2SP tlog-policy): which hubs must have confirmed a log.
     #[arg(long, value_name = "FILE", conflicts_with = "confirmed_by")]
@@ -118,7 +118,7 @@ impl AuditArgs {
         }
         partners.consortia.clone_from(&self.partner_consortium);
         for path in &self.partner_roster {
-            partners.rosters.push(read_roster(path)?);
+            partners.rosters.push(read_and_verify_roster_chain(path)?);
         }
         Ok(partners)
     }
@@ -175,7 +175,7 @@ impl RequirementArgs {
     }
 }
 
-fn read_roster(path: &Path) -> Result<RosterChain> {
+fn read_and_verify_roster_chain(path: &Path) -> Result<RosterChain> {
     let chain = chain_of_any_file(&read_limited(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
     chain.with_context(|| format!("`{}` is not a valid roster file", path.display()))
 }
@@ -187,7 +187,7 @@ fn read_policy(path: &Path) -> Result<String> {
 }
 
 /// Parses `text` as a consortium id, or else reads the id from that file. In this order, a file cannot shadow a literal id.
-pub(super) fn parse_consortium(text: &str) -> Result<ConsortiumId, String> {
+pub(super) fn parse_or_read_consortium_id(text: &str) -> Result<ConsortiumId, String> {
     let id = match read_consortium_id(text) {
         Err(_) if Path::new(text).is_file() => {
             let bytes = read_limited(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;

@@ -125,7 +125,7 @@ impl PoliciesArgs {
 }
 
 impl CommonQueryArgs {
-    pub(super) fn run_for_period(self, query: fn(Period) -> AuditQuery, json: bool) -> Result<u8> {
+    pub(super) fn run_query_for_period(self, query: fn(Period) -> AuditQuery, json: bool) -> Result<u8> {
         let question = query(self.audit.period());
         self.run(&question, json)
     }

@@ -10,7 +10,7 @@ use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::chain::RosterChain;
 
-use super::audit_args::parse_consortium;
+use super::audit_args::parse_or_read_consortium_id;
 use super::streams::read_limited;
 use crate::locate::open_bundle_source;
 
@@ -20,7 +20,7 @@ pub(super) const DOES_NOT_VERIFY: u8 = 9;
 #[derive(Args)]
 pub(super) struct RosterSourceArgs {
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
     consortium: ConsortiumId,
     /// Read the roster from this bundle.
     #[arg(long, value_name = "BUNDLE", required_unless_present = "roster", conflicts_with = "roster")]
@@ -31,7 +31,7 @@ pub(super) struct RosterSourceArgs {
 }
 
 impl RosterSourceArgs {
-    pub(super) fn load_chain(&self) -> Result<RosterChain> {
+    pub(super) fn load_verified_roster_chain(&self) -> Result<RosterChain> {
         let chain = match (&self.bundle, &self.roster) {
             (Some(bundle), _) => evidence::chain_of_bundle(&*open_bundle_source(bundle)?, &self.consortium),
             (None, Some(file)) => {

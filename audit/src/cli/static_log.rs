@@ -29,7 +29,8 @@ impl VerifyTilesArgs {
             return Err(AuditUsageError::usage(&cause, hint).into());
         }
 
-        let result = static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.load_chain()?);
+        let result =
+            static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.load_verified_roster_chain()?);
         let output = match &result {
             _ if json => {
                 let log = result.as_ref().ok();

@@ -22,11 +22,11 @@ pub(super) struct TimestampsArgs {
     #[arg(long, value_name = "FILE")]
     authority: PathBuf,
     /// Report a gap if a leaf gets no time stamp within this duration.
-    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = parse_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = parse_duration_as_seconds)]
     within: u64,
 }
 
-fn parse_seconds(text: &str) -> Result<u64, String> {
+fn parse_duration_as_seconds(text: &str) -> Result<u64, String> {
     let seconds = text.parse::<SignedDuration>().ok().and_then(|duration| u64::try_from(duration.as_secs()).ok());
     seconds.ok_or_else(|| "invalid duration; use a form like 90s, 5m or 24h".to_owned())
 }

@@ -9,7 +9,7 @@ use cresset_audit::watch::{WatchLimits, WatchStatus, Watcher, replace_file};
 use cresset_cli::period;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 
-use super::audit_args::parse_consortium;
+use super::audit_args::parse_or_read_consortium_id;
 use super::streams::print;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,7 +20,7 @@ pub(super) struct WatchArgs {
     #[arg(required = true, value_name = "DIRECTORY")]
     inboxes: Vec<PathBuf>,
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
     consortium: ConsortiumId,
     /// Directory for what has been verified and found. It is created if needed.
     #[arg(long, value_name = "DIRECTORY")]

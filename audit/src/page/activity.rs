@@ -61,7 +61,7 @@ impl<'h> SharingActivity<'h> {
         let mut objects = BTreeSet::new();
         let mut withdrawals = BTreeMap::new();
 
-        for (log, release) in history.releases_without_messages() {
+        for (log, release) in history.list_releases_except_private_matching() {
             // Each recipient has one copy. A release that reached nobody is not counted.
             let copies = history.list_copies(log, release);
             if period.contains(UnixSeconds(release.time)) && !copies.is_empty() {

@@ -30,10 +30,12 @@ pub(super) fn render(activity: &SharingActivity<'_>, titles: &ObjectTitles) -> S
         return String::new();
     }
     let mut seen = BTreeSet::new();
-    let mut latest = activity.history.releases_without_messages();
+    let mut latest = activity.history.list_releases_except_private_matching();
     latest.reverse();
     latest.retain(|(_, release)| {
-        release.tlp().is_some() && activity.period.contains(UnixSeconds(release.time)) && seen.insert(release.object)
+        release.strictest_tlp().is_some()
+            && activity.period.contains(UnixSeconds(release.time))
+            && seen.insert(release.object)
     });
     let omitted = latest.len().saturating_sub(ROWS_MAX) as u64;
     latest.truncate(ROWS_MAX);

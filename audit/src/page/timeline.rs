@@ -54,6 +54,7 @@ pub(super) fn render(report: &Report, activity: &SharingActivity<'_>) -> String 
     TimelineSection { chart: build_chart(activity), omitted, events }.to_string()
 }
 
+/// Charts the releases over time, with the shortest interval per bar that fits. `None` without releases.
 fn build_chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
     let first = activity.releases.first()?.0;
     let last = activity.releases.last()?.0;
@@ -66,15 +67,24 @@ fn build_chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
         *counts.entry((time / step - start, *tlp)).or_default() += 1;
     }
 
-    let of_bar = |bar: u64| counts.range((bar, Tlp::Clear)..=(bar, Tlp::Red));
-    let highest = (0..bars).map(|bar| of_bar(bar).map(|(_, count)| count).sum::<u64>()).max()?;
-    let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
-    let segments = |bar: u64| of_bar(bar).map(|((_, tlp), count)| (*tlp, percent(*count))).collect::<Vec<_>>();
+    let highest = (0..bars).map(|bar| list_bar_counts(&counts, bar).map(|(_, count)| count).sum::<u64>()).max()?;
+    let segments = (0..bars).map(|bar| build_bar_segments(&counts, bar, highest)).collect();
 
     let tick = |bar: u64| text::format_time(start.saturating_add(bar).saturating_mul(step), format);
     let ticks = [0, bars / 2, bars - 1].map(tick);
     let labels = counts.keys().map(|(_, tlp)| *tlp).collect();
-    Some(BarChart { unit, highest, labels, bars: (0..bars).map(segments).collect(), ticks })
+    Some(BarChart { unit, highest, labels, bars: segments, ticks })
+}
+
+/// Yields the number of releases for each label in one bar.
+fn list_bar_counts(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64) -> impl Iterator<Item = (Tlp, u64)> {
+    counts.range((bar, Tlp::Clear)..=(bar, Tlp::Red)).map(|((_, tlp), count)| (*tlp, *count))
+}
+
+/// Returns the height of each label's segment of a bar, in percent of the `highest` bar.
+fn build_bar_segments(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64, highest: u64) -> Vec<(Tlp, String)> {
+    let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
+    list_bar_counts(counts, bar).map(|(tlp, count)| (tlp, percent(count))).collect()
 }
 
 /// Returns the time and description of each notable event in the audited period, in no particular order.
@@ -139,15 +149,15 @@ fn group_hubs_by_change(report: &Report, periods: &[MembershipPeriod]) -> BTreeM
             "" => format!("Listed as {}", term.listing.status),
             roles => format!("Listed as {} (roles: {roles})", term.listing.status),
         };
-        let hub = country_name_or(term.listing.country.as_deref(), &term.listing.name);
+        let hub = country_name_or_fallback(term.listing.country.as_deref(), &term.listing.name);
         hubs_by_change.entry((term.since, change)).or_default().insert(hub);
     }
 
-    // A hub's first policy is no change.
+    // A hub's first policy is not a change.
     for log in report.logs.iter().filter(|log| log.in_scope) {
         for policy in log.policies.iter().skip(1) {
             let change = "New sharing rules in force".to_owned();
-            let hub = country_name_or(log.country.as_deref(), &log.origin);
+            let hub = country_name_or_fallback(log.country.as_deref(), &log.origin);
             hubs_by_change.entry((policy.time, change)).or_default().insert(hub);
         }
     }
@@ -155,6 +165,6 @@ fn group_hubs_by_change(report: &Report, periods: &[MembershipPeriod]) -> BTreeM
     hubs_by_change
 }
 
-fn country_name_or(code: Option<&str>, fallback: &str) -> String {
+fn country_name_or_fallback(code: Option<&str>, fallback: &str) -> String {
     code.and_then(cresset_cli::country::name).unwrap_or(fallback).to_owned()
 }

@@ -125,7 +125,7 @@ fn build_row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> Wit
         must_destroy: requires_destruction(withdrawal),
         stopped: summarise_delays(&stop_delays),
         destroyed: summarise_delays(&destroy_delays),
-        open: list_open_cases(names, withdrawal),
+        open: describe_unconfirmed_compliance(names, withdrawal),
     }
 }
 
@@ -135,7 +135,7 @@ fn requires_destruction(withdrawal: &Withdrawal<'_>) -> bool {
 }
 
 /// Returns notes on the recipients that are not known to have complied, each as a CSS class and a text.
-fn list_open_cases(names: &HubNameTable, withdrawal: &Withdrawal<'_>) -> Vec<(&'static str, String)> {
+fn describe_unconfirmed_compliance(names: &HubNameTable, withdrawal: &Withdrawal<'_>) -> Vec<(&'static str, String)> {
     let mut notes = Vec::new();
     for (state, class, label) in
         [(CopyState::Unanswered, "alert", "No response"), (CopyState::Unknown, "", "No evidence")]

@@ -53,7 +53,7 @@ impl QueryEvidence {
             scope: report.describe_scope_limits(),
             logs,
             confirmation: report.confirmation.clone(),
-            titles: if history.is_some() { report.titles.reliability_notes() } else { Vec::new() },
+            titles: if history.is_some() { report.titles.list_reliability_notes() } else { Vec::new() },
             has_titles: !report.titles.is_empty(),
             without_private_records: history.map(AuditHistory::list_hubs_without_records).unwrap_or_default(),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,

@@ -126,7 +126,7 @@ impl<'h> ConsortiumJourney<'h> {
     /// Collects the steps that one consortium logged for `object`, and the last known state of each hub's copy.
     fn from_history(history: &'h AuditHistory, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
         let names = &history.names;
-        let mut releases = history.all_releases();
+        let mut releases = history.list_audited_releases();
         releases.retain(|(_, release)| release.object == *object);
 
         let mut steps = collect_transfer_steps(&history.transfers, object);
@@ -245,7 +245,9 @@ fn describe_object(
     title: Option<&str>,
 ) -> String {
     let mut facts = Vec::from_iter(format.map(|format| format!("format {format}")));
-    facts.extend(releases.iter().filter_map(|(_, release)| release.tlp()).max().map(|tlp| format!("up to {tlp}")));
+    facts.extend(
+        releases.iter().filter_map(|(_, release)| release.strictest_tlp()).max().map(|tlp| format!("up to {tlp}")),
+    );
     facts.extend(releases.first().map(|(_, release)| format!("first released at {}", format_rfc3339(release.time))));
     let title = title.map(|title| format!("\nUnverified title: {title}")).unwrap_or_default();
     let facts = if facts.is_empty() { "its release is not shown".to_owned() } else { facts.join(", ") };

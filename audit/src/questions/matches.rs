@@ -79,7 +79,7 @@ fn select_messages<'h>(history: &'h AuditHistory, filter: &MatchFilter) -> Resul
     let holders = history.names.resolve_names(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
 
     let mut messages = Vec::new();
-    for (log, release) in history.all_releases() {
+    for (log, release) in history.list_audited_releases() {
         if filter.period.contains(UnixSeconds(release.time)) {
             messages.extend(
                 list_messages(log, release)

@@ -54,22 +54,28 @@ impl AuditQueryResult<'_> {
         let heading: Vec<String> = main_columns.iter().map(|name| name.replace('_', " ").to_uppercase()).collect();
 
         // Rows are generated twice instead of being held in memory. The first pass measures the columns.
+        let widths = self.measure_column_widths(&heading, &positions)?;
+
+        writeln!(out, "{summary}")?;
+        if let Some(widths) = widths {
+            writeln!(out, "\n{}", align_cells(&heading, &widths))?;
+            rows(&mut |row| writeln!(out, "{}", align_cells(&format_selected_cells(row, &positions), &widths)))?;
+        }
+        write!(out, "\n{}", self.evidence.to_text())
+    }
+
+    /// Returns the width of the widest cell in each of the columns at `positions`, or `None` if there are no rows.
+    fn measure_column_widths(&self, heading: &[String], positions: &[usize]) -> io::Result<Option<Vec<usize>>> {
         let mut widths: Vec<usize> = heading.iter().map(String::len).collect();
         let mut has_rows = false;
-        rows(&mut |row| {
+        (self.table.rows)(&mut |row| {
             has_rows = true;
-            for (width, cell) in widths.iter_mut().zip(select_cells(row, &positions)) {
+            for (width, cell) in widths.iter_mut().zip(format_selected_cells(row, positions)) {
                 *width = cell.chars().count().max(*width);
             }
             Ok(())
         })?;
-
-        writeln!(out, "{summary}")?;
-        if has_rows {
-            writeln!(out, "\n{}", align_cells(&heading, &widths))?;
-            rows(&mut |row| writeln!(out, "{}", align_cells(&select_cells(row, &positions), &widths)))?;
-        }
-        write!(out, "\n{}", self.evidence.to_text())
+        Ok(has_rows.then_some(widths))
     }
 
     fn write_csv(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -112,7 +118,7 @@ impl AuditQueryResult<'_> {
     }
 }
 
-fn select_cells(row: &[Value], positions: &[usize]) -> Vec<String> {
+fn format_selected_cells(row: &[Value], positions: &[usize]) -> Vec<String> {
     positions.iter().filter_map(|position| row.get(*position)).map(format_cell).collect()
 }
 

@@ -97,8 +97,8 @@ pub(super) fn build_table<'h>(
     let mut selected = SelectedReleases::new(history, filter)?;
 
     // Private-matching messages carry no threat intelligence, and have a query of their own.
-    let messages = selected.releases.iter().filter(|(_, release)| release.is_matching_message()).count() as u64;
-    selected.releases.retain(|(_, release)| !release.is_matching_message());
+    let messages = selected.releases.iter().filter(|(_, release)| release.is_private_matching_message()).count() as u64;
+    selected.releases.retain(|(_, release)| !release.is_private_matching_message());
 
     let mut summary = selected.format_summary(report);
     if messages > 0 {
@@ -150,7 +150,7 @@ impl<'h> SelectedReleases<'h> {
         let find = |names| history.names.resolve_names(names).map_err(AuditQueryError::UnknownHub);
         let from = find(&filter.from)?;
         let to = find(&filter.to)?;
-        let mut releases = history.all_releases();
+        let mut releases = history.list_audited_releases();
         releases.retain(|(log, release)| {
             passes_filter(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time))
         });

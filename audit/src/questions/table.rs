@@ -43,7 +43,7 @@ pub(super) fn passes_filter<T: PartialEq>(wanted: &[T], value: &T) -> bool {
 }
 
 /// Whether a possibly open-ended interval overlaps `period`.
-pub(super) fn overlaps(period: &Period, since: u64, until: Option<u64>) -> bool {
+pub(super) fn overlaps_period(period: &Period, since: u64, until: Option<u64>) -> bool {
     period.until.is_none_or(|end| since <= end.0)
         && period.since.zip(until).is_none_or(|(start, until)| start.0 <= until)
 }

@@ -36,7 +36,7 @@ impl RecordChecker<'_, '_> {
         if let Some(fault) = self.out.policies.find_release_fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
             self.report_invalid(current, fault);
         }
-        self.check_release_roster(current, &share);
+        self.check_and_record_release_roster(current, &share);
 
         // The object may be an alert, whose timeline will then refer to this decision.
         self.out.alerts.record_release(current.index, current.leaf.time.0, &share);
@@ -47,16 +47,21 @@ impl RecordChecker<'_, '_> {
         let policies = &self.cx.policies;
         let evaluation =
             evaluate_release(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
-        self.report_evaluation(current, &evaluation, audit);
-        self.record_decision_table(current, &evaluation, audit, tree);
-        self.add_release_step(current, &evaluation, audit);
+        self.report_and_count_evaluation(current, &evaluation, audit);
+        self.check_and_record_decision_table(current, &evaluation, audit, tree);
+        self.check_import_and_record_release(current, &evaluation, audit);
 
         // The next log entries must publish exactly what was decided.
-        self.expect_views(current, evaluation.open);
+        self.track_open_release(current, evaluation.open);
     }
 
     /// Reports the faults of a re-evaluated release, and counts it as confirmed or not.
-    fn report_evaluation(&mut self, current: &IndexedLeaf<'_>, evaluation: &ReleaseEvaluation, audit: Option<&[u8]>) {
+    fn report_and_count_evaluation(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        evaluation: &ReleaseEvaluation,
+        audit: Option<&[u8]>,
+    ) {
         for (verdict, message) in &evaluation.faults {
             // Without a table, the only fault is its absence, which is allowed outside the audited period.
             match audit {
@@ -80,7 +85,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Keeps a release's decision table for later checks and queries, and checks it if it shares history.
-    fn record_decision_table(
+    fn check_and_record_decision_table(
         &mut self,
         current: &IndexedLeaf<'_>,
         evaluation: &ReleaseEvaluation,
@@ -91,17 +96,22 @@ impl RecordChecker<'_, '_> {
 
         self.record_container_label(table);
         if table.is_history() {
-            self.check_history(current, &evaluation.open.share, table, bytes, tree);
+            self.check_history_release(current, &evaluation.open.share, table, bytes, tree);
         }
         let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
         self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
     }
 
     /// Adds a release to its object's history, after checking any import that its table records.
-    fn add_release_step(&mut self, current: &IndexedLeaf<'_>, evaluation: &ReleaseEvaluation, audit: Option<&[u8]>) {
+    fn check_import_and_record_release(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        evaluation: &ReleaseEvaluation,
+        audit: Option<&[u8]>,
+    ) {
         let share = &evaluation.open.share;
         let mut description = self.describe_release(evaluation);
-        if let Some(import) = audit.and_then(|table| self.check_unshared_import(current, share, table)) {
+        if let Some(import) = audit.and_then(|table| self.verify_and_record_unshared_import(current, share, table)) {
             description.push_str(&format!("; {import}"));
         }
 
@@ -110,8 +120,8 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
-    fn check_release_roster(&mut self, current: &IndexedLeaf<'_>, share: &ReleaseShare) {
-        if let Some(fault) = self.roster_order.outdated_roster_error(share.roster_version, current.leaf.time) {
+    fn check_and_record_release_roster(&mut self, current: &IndexedLeaf<'_>, share: &ReleaseShare) {
+        if let Some(fault) = self.roster_order.describe_outdated_roster_use(share.roster_version, current.leaf.time) {
             self.report_invalid(current, fault);
         }
         self.roster_order.record_reference(share.roster_version, share.roster_digest, current.index, current.leaf.time);
@@ -139,7 +149,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Keeps a release open until the log has shown the PUBLISH leaf of each of its views.
-    fn expect_views(&mut self, current: &IndexedLeaf<'_>, release: OpenRelease) {
+    fn track_open_release(&mut self, current: &IndexedLeaf<'_>, release: OpenRelease) {
         self.out.attachments.record_release(
             (release.share.uuid, current.index),
             release.share.views,
@@ -147,7 +157,7 @@ impl RecordChecker<'_, '_> {
         );
         self.releases.insert(current.leaf.commitment, release);
         self.current_release = Some(current.leaf.commitment);
-        self.close_if_complete(&current.leaf.commitment);
+        self.remove_release_if_complete(&current.leaf.commitment);
     }
 
     /// Checks that a PUBLISH record is a view that an earlier RELEASE permits, and that it went to the permitted
@@ -155,7 +165,7 @@ impl RecordChecker<'_, '_> {
     pub(super) fn check_publish(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
         let Some(share) = self.ok_or_report_invalid(current, PublishShare::from_bytes(&opening.share)) else { return };
         let message = MatchSummary::from_publish_share(&share);
-        self.add_publish_step(current, &share, message);
+        self.check_import_and_record_publish(current, &share, message);
         self.audiences.record_view(current.index);
 
         // Only the record's auditor-only part says which RELEASE it belongs to.
@@ -165,13 +175,19 @@ impl RecordChecker<'_, '_> {
             return self.report_missing_record(current.index, what);
         };
         let Some(audit) = self.ok_or_report_invalid(current, PublishAudit::decode(audit)) else { return };
-        self.check_against_release(current, &share, &audit, message);
+        self.match_view_to_release(current, &share, &audit, message);
     }
 
     /// Adds a published view to its object's history, after checking its origin if it was imported.
-    fn add_publish_step(&mut self, current: &IndexedLeaf<'_>, share: &PublishShare, message: Option<MatchSummary>) {
+    fn check_import_and_record_publish(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &PublishShare,
+        message: Option<MatchSummary>,
+    ) {
         let key = (self.log, share.uuid, share.version);
-        let imported = self.check_import(current, share).map(|origin| format!("; {origin}")).unwrap_or_default();
+        let imported =
+            self.verify_and_record_import(current, share).map(|origin| format!("; {origin}")).unwrap_or_default();
 
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
         if message.is_some() && self.accumulator.journeys.remove_if_only_released(&key) {
@@ -198,7 +214,7 @@ impl RecordChecker<'_, '_> {
     /// Checks that a hub sent what it had decided to send. A hub first logs its decision (the release), and then
     /// one entry for each view, which is the object as filtered for some recipients. `current` is such an entry:
     /// `share` describes the view, and `audit` names its release. Any mismatch becomes a finding.
-    fn check_against_release(
+    fn match_view_to_release(
         &mut self,
         current: &IndexedLeaf<'_>,
         share: &PublishShare,
@@ -219,13 +235,16 @@ impl RecordChecker<'_, '_> {
         let permitted = release.count_and_match_publish(share, audit, current.leaf.kind);
 
         // Stop tracking the release once all its views have been seen.
-        self.close_if_complete(&audit.release);
+        self.remove_release_if_complete(&audit.release);
 
         // Compare the permitted hubs with those to whom the view was really addressed.
         match permitted {
-            Ok(permitted) => {
-                self.audiences.check_view(current.index, current.header, permitted, &mut self.accumulator.findings)
-            }
+            Ok(permitted) => self.audiences.check_and_record_view(
+                current.index,
+                current.header,
+                permitted,
+                &mut self.accumulator.findings,
+            ),
             Err(fault) => self.report_invalid(current, fault),
         }
     }
@@ -238,8 +257,10 @@ impl RecordChecker<'_, '_> {
         }
 
         let Some(commitment) = self.current_release else { return };
-        let permitted =
-            self.releases.get_mut(&commitment).and_then(|release| release.count_unopened_view(current.leaf.kind));
+        let permitted = self
+            .releases
+            .get_mut(&commitment)
+            .and_then(|release| release.count_and_match_unopened_view(current.leaf.kind));
         let Some(permitted) = permitted else {
             // A hub appends a release's leaves consecutively, so this leaf ends them.
             self.current_release = None;
@@ -247,9 +268,9 @@ impl RecordChecker<'_, '_> {
         };
 
         self.record_unopened_view(current, &commitment);
-        self.close_if_complete(&commitment);
+        self.remove_release_if_complete(&commitment);
         self.openings.record_view(current.index);
-        self.audiences.check_view(current.index, current.header, permitted, &mut self.accumulator.findings);
+        self.audiences.check_and_record_view(current.index, current.header, permitted, &mut self.accumulator.findings);
     }
 
     /// Records a view with undisclosed content under its release, and in its object's history.
@@ -272,7 +293,7 @@ impl RecordChecker<'_, '_> {
         else {
             return;
         };
-        self.audiences.record_key_grant(current.index, current.header, share, &mut self.accumulator.findings);
+        self.audiences.check_and_record_key_grant(current.index, current.header, share, &mut self.accumulator.findings);
     }
 
     /// Records an attachment download with the release that best justifies it. [`crate::fetches`] also searches earlier logs.
@@ -295,14 +316,15 @@ impl RecordChecker<'_, '_> {
 
     /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
     pub(super) fn check_outstanding_views(&mut self) {
-        (self.out.recipients, self.out.counts.audiences_confirmed) =
-            self.audiences.check_deferred_views(&self.out.selection.period, &mut self.accumulator.findings);
+        (self.out.recipients, self.out.counts.audiences_confirmed) = self
+            .audiences
+            .finish_checks_and_take_recipients(&self.out.selection.period, &mut self.accumulator.findings);
         if !self.expects_private_records {
             return;
         }
 
         let mut open: Vec<_> =
-            self.releases.values().map(|release| (release.index.0, release.outstanding_views())).collect();
+            self.releases.values().map(|release| (release.index.0, release.count_outstanding_views())).collect();
         open.sort_unstable();
         for (index, outstanding) in open.into_iter().filter(|(_, outstanding)| *outstanding > 0) {
             let what = format!("{outstanding} released views have no PUBLISH leaf in the log");
@@ -311,8 +333,8 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Removes a RELEASE once all its views have been seen, so that any extra view is reported.
-    fn close_if_complete(&mut self, commitment: &Commitment) {
-        if self.releases.get(commitment).is_some_and(|release| release.outstanding_views() == 0) {
+    fn remove_release_if_complete(&mut self, commitment: &Commitment) {
+        if self.releases.get(commitment).is_some_and(|release| release.count_outstanding_views() == 0) {
             self.releases.remove(commitment);
         }
     }

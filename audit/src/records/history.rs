@@ -14,7 +14,7 @@ use crate::tiles::TreeBuilder;
 pub(crate) const NO_GRANT: &str = "the history release does not name its grant and parent";
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn check_history(
+    pub(super) fn check_history_release(
         &mut self,
         current: &IndexedLeaf<'_>,
         share: &ReleaseShare,
@@ -27,7 +27,7 @@ impl RecordChecker<'_, '_> {
             return self.report_invalid(current, NO_GRANT);
         };
         let earlier_log = (record.parent.log != self.log).then_some(record.parent.log);
-        self.check_target(current, &record.parent, earlier_log, tree);
+        self.check_target_leaf_hash(current, &record.parent, earlier_log, tree);
         if let Some(fault) = self.cx.chain.as_ref().and_then(|chain| find_grant_violation(chain, share, table, &record))
         {
             self.report_invalid(current, fault);

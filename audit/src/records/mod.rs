@@ -251,7 +251,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
         // Then check the record that the leaf commits to.
         let opening = item.and_then(|item| item.opening.as_ref());
-        let is_heartbeat = self.check_opening(&current, opening, tree)? || leaf.kind == LeafKind::Heads;
+        let is_heartbeat = self.check_opening_and_detect_slot(&current, opening, tree)? || leaf.kind == LeafKind::Heads;
 
         // A withdrawal takes an earlier entry back. Remember its hash, to check later that it exists.
         if leaf.kind == LeafKind::Withdraw {
@@ -269,7 +269,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     /// Counts a leaf by its kind, and records the silence that it ends, if any.
     fn count_leaf_and_record_silence(&mut self, leaf: &Leaf) {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        self.out.silences.extend(self.silence.detect_silence_before(leaf));
+        self.out.silences.extend(self.silence.record_leaf_and_detect_silence(leaf));
     }
 
     /// Reports a leaf that breaks the fixed order in which a log starts.
@@ -294,7 +294,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Checks a leaf's record, or notes its absence. Returns whether the leaf counts as a periodic time-slot leaf.
-    fn check_opening(
+    fn check_opening_and_detect_slot(
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: Option<&Opening>,
@@ -340,7 +340,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Runs the checks that need the whole log.
-    pub(crate) fn run_whole_log_checks(mut self) -> Result<RecordsReplay, BundleReadError> {
+    pub(crate) fn finish_checks_and_collect_results(mut self) -> Result<RecordsReplay, BundleReadError> {
         let log = self.log;
         if let Some(at) = self.closed_at {
             self.out.closed = true;
@@ -349,11 +349,12 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             }
         }
 
-        self.report_absent_openings();
+        self.count_and_report_absent_openings();
         self.check_outstanding_views();
+        self.out.transfers.truncate(self.out.signed_size);
         self.report_unchecked_imports_per_partner();
         self.out.departure = self.check_departure();
-        self.check_withdrawals();
+        self.check_withdrawal_targets();
         self.check_evidence_files()?;
 
         self.out.facts.truncate(self.out.signed_size);

@@ -51,12 +51,12 @@ impl RecordChecker<'_, '_> {
         }
 
         // The record is what the hub logged. Now check whether what it says was allowed.
-        self.check_authentic_record(current, kind, opening, tree)?;
+        self.count_and_check_private_record(current, kind, opening, tree)?;
         Ok(Some(kind))
     }
 
     /// Counts an authentic record, and checks its content together with its auditor-only part.
-    fn check_authentic_record(
+    fn count_and_check_private_record(
         &mut self,
         current: &IndexedLeaf<'_>,
         kind: RecordKind,
@@ -67,7 +67,7 @@ impl RecordChecker<'_, '_> {
         match self.read_audit_part(current, opening)? {
             Ok(part) => {
                 let audit = part.as_ref().map(|part| part.audit.as_slice());
-                self.check_private_record(current, kind, opening, audit, tree);
+                self.dispatch_private_record(current, kind, opening, audit, tree);
             }
             Err(fault) => self.report_invalid(current, fault),
         }
@@ -87,7 +87,7 @@ impl RecordChecker<'_, '_> {
     /// Passes a private record to the check for its kind, once it is known to match its log entry, `current`.
     /// `opening` holds the record, and `audit` the additional details that only auditors get, if the hub exported
     /// them.
-    fn check_private_record(
+    fn dispatch_private_record(
         &mut self,
         current: &IndexedLeaf<'_>,
         kind: RecordKind,
@@ -105,13 +105,15 @@ impl RecordChecker<'_, '_> {
             RecordKind::Publish => self.check_publish(current, opening, audit),
             RecordKind::Release => self.check_release(current, opening, audit, tree),
             RecordKind::KeyGrant => self.check_key_grant(current, opening),
-            RecordKind::Withdraw => self.check_withdraw_record(current, opening, audit, tree),
+            RecordKind::Withdraw => self.check_and_record_withdrawal(current, opening, audit, tree),
 
             // A batch of the hub's statements about others' objects, such as receipts.
-            RecordKind::Slot => self.check_slot(current, opening, audit),
+            RecordKind::Slot => self.check_and_record_slot_statements(current, opening, audit),
 
             // A step in the handling of an alert, kept for the alert's timeline.
-            RecordKind::AlertAck => self.out.alerts.record_step(current.index, current.leaf.time.0, &opening.share),
+            RecordKind::AlertAck => {
+                self.out.alerts.decode_and_record_step(current.index, current.leaf.time.0, &opening.share)
+            }
 
             // A file sent to another consortium.
             RecordKind::Transfer => self.check_and_record_transfer(current, opening, audit),
@@ -162,7 +164,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Counts the private records that the bundle lacks, and reports them if it should contain them.
-    pub(super) fn report_absent_openings(&mut self) {
+    pub(super) fn count_and_report_absent_openings(&mut self) {
         let absent = self.openings.summarise();
         self.out.counts.erased = absent.erased;
         self.out.unopened_count = absent.missing + absent.erased + self.out.counts.openings_out_of_scope;

@@ -18,7 +18,7 @@ impl RecordChecker<'_, '_> {
     /// Decodes a public record, and checks it against the roster chain and the other logs.
     pub(super) fn check_public_record(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, tree: &TreeBuilder<'_>) {
         match PublicShare::decode(current.leaf, &self.log, &opening.share) {
-            Ok(share) => self.check_public_share(current, share, tree),
+            Ok(share) => self.dispatch_public_record(current, share, tree),
             // The caller has already reported the unknown leaf kind.
             Err(_) if !current.leaf.kind.is_known() => {}
             Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
@@ -30,7 +30,7 @@ impl RecordChecker<'_, '_> {
 
     /// Checks or remembers one public record, `share`, found in the log entry `current`. Public records are those
     /// that every hub can read, and concern the running of the log. Faults are added to the audit's findings.
-    fn check_public_share(&mut self, current: &IndexedLeaf<'_>, share: PublicShare, tree: &TreeBuilder<'_>) {
+    fn dispatch_public_record(&mut self, current: &IndexedLeaf<'_>, share: PublicShare, tree: &TreeBuilder<'_>) {
         match share {
             // A log begins with numbered copies of its founding record, each at the position of its number.
             PublicShare::Genesis(share) if u64::from(share.copy) != current.index => {
@@ -46,13 +46,13 @@ impl RecordChecker<'_, '_> {
             }
 
             // The hub adopted a version of the member list.
-            PublicShare::Roster(share) => self.check_roster_reference(current, share.version, share.digest),
+            PublicShare::Roster(share) => self.check_and_record_roster_reference(current, share.version, share.digest),
 
             // The hub states which member list it uses, and how much of the other hubs' logs it has seen.
             PublicShare::Heads(share) => {
-                self.check_roster_reference(current, share.roster_version, share.roster_digest);
+                self.check_and_record_roster_reference(current, share.roster_version, share.roster_digest);
                 self.roster_order.record_heads_leaf();
-                self.check_heads(current, &share.heads);
+                self.check_and_record_heads(current, &share.heads);
             }
 
             // The hub presents proof that a log was signed with two histories.
@@ -68,14 +68,14 @@ impl RecordChecker<'_, '_> {
             PublicShare::Continues(share) => self.check_continuation(current, &share),
 
             // The hub destroyed the data of an earlier entry.
-            PublicShare::Erase(share) => self.check_erase_record(current, &share, tree),
+            PublicShare::Erase(share) => self.check_and_record_erasure(current, &share, tree),
             _ => {}
         }
     }
 
     /// Checks that the roster lists the key that a KEY_EPOCH record announces.
     fn check_key_epoch(&mut self, current: &IndexedLeaf<'_>, share: &KeyEpochShare) {
-        self.check_roster_reference(current, share.roster_version, share.roster_digest);
+        self.check_and_record_roster_reference(current, share.roster_version, share.roster_digest);
         if let Some(rosters) = &self.cx.chain
             && !crate::membership::is_key_epoch_listed(rosters, &self.log, share, current.leaf.time)
         {
@@ -85,7 +85,7 @@ impl RecordChecker<'_, '_> {
 
     /// Checks that a CONTINUES record names the same end of the previous log as the manifest, and as that log itself.
     fn check_continuation(&mut self, current: &IndexedLeaf<'_>, share: &ContinuesShare) {
-        self.check_roster_reference(current, share.roster_version, share.roster_digest);
+        self.check_and_record_roster_reference(current, share.roster_version, share.roster_digest);
 
         let matches_manifest = self.prologue.as_ref().is_some_and(|previous| {
             previous.log == share.log
@@ -100,13 +100,13 @@ impl RecordChecker<'_, '_> {
         self.check_predecessor_root(current, &share.log, share.size, share.root);
     }
 
-    fn check_heads(&mut self, current: &IndexedLeaf<'_>, heads: &[LogHead]) {
+    fn check_and_record_heads(&mut self, current: &IndexedLeaf<'_>, heads: &[LogHead]) {
         for head in heads {
             if self.heads.get(&head.log).is_some_and(|known| known.size > head.size) {
                 self.report_invalid(current, format!("HEADS reports a smaller size than before for log {}", head.log));
             }
             self.heads.advance(*head);
-            self.compare_head(current, head);
+            self.compare_and_record_head(current, head);
         }
         if self.heads.root() != current.leaf.binding {
             self.report_invalid(current, "the HEADS record does not match its leaf");
@@ -114,7 +114,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Compares the size and root hash that this hub recorded for another log with the bundles' copy of that log.
-    fn compare_head(&mut self, current: &IndexedLeaf<'_>, head: &LogHead) {
+    fn compare_and_record_head(&mut self, current: &IndexedLeaf<'_>, head: &LogHead) {
         self.out.reported_sizes.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
             self.out.counts.heads_not_compared += 1;
@@ -132,7 +132,12 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    fn check_roster_reference(&mut self, current: &IndexedLeaf<'_>, version: RosterVersion, digest: RosterDigest) {
+    fn check_and_record_roster_reference(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        version: RosterVersion,
+        digest: RosterDigest,
+    ) {
         let Some(rosters) = self.cx.chain.as_ref() else { return };
         self.roster_order.record_reference(version, digest, current.index, current.leaf.time);
         if let Err((verdict, message)) = crate::membership::find_referenced_roster(rosters, version, digest) {

@@ -53,7 +53,7 @@ impl RosterOrder {
     }
 
     /// Returns an error message if a RELEASE used an outdated roster. A RELEASE queued before the roster changed is accepted.
-    pub(super) fn outdated_roster_error(&self, version: RosterVersion, time: UnixSeconds) -> Option<String> {
+    pub(super) fn describe_outdated_roster_use(&self, version: RosterVersion, time: UnixSeconds) -> Option<String> {
         let (newer, named) = self.first_named.range(version..).find(|(newer, _)| **newer > version)?;
         let was_queued = time <= named.time && self.heads - named.heads_before <= OVERTAKING_HEADS_MAX;
         if was_queued {

@@ -15,7 +15,12 @@ use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn check_slot(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+    pub(super) fn check_and_record_slot_statements(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+    ) {
         let Some(share) =
             self.ok_or_report_invalid(current, codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX))
         else {

@@ -17,7 +17,7 @@ use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
     /// Checks that a WITHDRAW record refers to an earlier leaf of this hub, and adds it to that object's history.
-    pub(super) fn check_withdraw_record(
+    pub(super) fn check_and_record_withdrawal(
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
@@ -34,7 +34,7 @@ impl RecordChecker<'_, '_> {
         }
 
         let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
-        if self.check_target(current, &target, share.target_log, tree) {
+        if self.check_target_leaf_hash(current, &target, share.target_log, tree) {
             self.record_withdrawal(current, &share, audit);
         }
     }
@@ -54,9 +54,14 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    pub(super) fn check_erase_record(&mut self, current: &IndexedLeaf<'_>, share: &EraseShare, tree: &TreeBuilder<'_>) {
+    pub(super) fn check_and_record_erasure(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &EraseShare,
+        tree: &TreeBuilder<'_>,
+    ) {
         let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(current.leaf.binding.0) };
-        if !self.check_target(current, &target, share.target_log, tree) {
+        if !self.check_target_leaf_hash(current, &target, share.target_log, tree) {
             return;
         }
 
@@ -71,7 +76,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Checks that the target hash of a record matches an earlier leaf of this log or of an earlier generation.
-    pub(super) fn check_target(
+    pub(super) fn check_target_leaf_hash(
         &mut self,
         current: &IndexedLeaf<'_>,
         target: &LeafRef,
@@ -79,7 +84,7 @@ impl RecordChecker<'_, '_> {
         tree: &TreeBuilder<'_>,
     ) -> bool {
         let is_valid = match earlier_log {
-            None => target.index.0 < current.index && tree.earlier_leaf_hash(target.index) == Some(target.leaf),
+            None => target.index.0 < current.index && tree.read_earlier_leaf_hash(target.index) == Some(target.leaf),
             Some(log) => {
                 let has_leaf = self.cx.trees.get(&log).map(|tree| tree.leaf_hash_at(target.index) == Some(target.leaf));
                 self.is_successor_of(&log) && has_leaf.unwrap_or(true)
@@ -99,7 +104,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Checks that the public target hash of each WITHDRAW leaf belongs to an earlier leaf of the log.
-    pub(super) fn check_withdrawals(&mut self) {
+    pub(super) fn check_withdrawal_targets(&mut self) {
         // If the log continues an earlier generation, the target may be in that generation.
         if self.withdrawn.is_empty() || self.prologue.is_some() {
             return;

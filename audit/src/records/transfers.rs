@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use cresset_federation::{
-    OriginProof, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare, extract_imported_share,
+    OriginProof, Partner, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare,
+    extract_imported_share,
 };
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
@@ -48,7 +49,7 @@ impl RecordChecker<'_, '_> {
         }
 
         // Check the agreement. Its ceiling is the strictest confidentiality label that the items may have.
-        let ceiling = self.determine_export_ceiling(current, &share, &items);
+        let ceiling = self.check_agreement_and_get_ceiling(current, &share, &items);
 
         for item in items {
             self.record_export(current, &share, item, ceiling);
@@ -56,7 +57,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Returns the highest TLP that a transfer file may carry, and reports objects that left without an agreement.
-    fn determine_export_ceiling(
+    fn check_agreement_and_get_ceiling(
         &mut self,
         current: &IndexedLeaf<'_>,
         share: &TransferShare,
@@ -70,7 +71,7 @@ impl RecordChecker<'_, '_> {
 
     /// Returns the strictest label that the agreement with the receiver allows, and reports if there is no agreement.
     fn check_export_agreement(&mut self, current: &IndexedLeaf<'_>, share: &TransferShare) -> Option<Tlp> {
-        let transfer = self.transfer_context(current)?;
+        let transfer = self.build_transfer_context(current)?;
         match self.find_tlp_ceiling(&transfer, share) {
             Ok(ceiling) => Some(ceiling),
             Err(reason) => {
@@ -103,7 +104,7 @@ impl RecordChecker<'_, '_> {
 
     /// Returns the strictest label that this transfer file was allowed to carry.
     fn find_tlp_ceiling(&self, transfer: &TransferContext, share: &TransferShare) -> Result<Tlp, &'static str> {
-        if !self.cx.agreements.has_role_for(transfer, share.link) {
+        if !self.cx.agreements.has_role_for_link(transfer, share.link) {
             return Err("the hub's roles in the roster do not allow this link type (bridge or air gap)");
         }
         match share.link {
@@ -128,7 +129,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Checks an import that the hub shared with nobody. It has no PUBLISH leaf, so its `PublishShare` is in the decision table.
-    pub(super) fn check_unshared_import(
+    pub(super) fn verify_and_record_unshared_import(
         &mut self,
         current: &IndexedLeaf<'_>,
         release: &ReleaseShare,
@@ -144,11 +145,15 @@ impl RecordChecker<'_, '_> {
             self.report_invalid(current, "the import in its decision table is malformed or belongs to another object");
             return None;
         };
-        self.check_import(current, &share)
+        self.verify_and_record_import(current, &share)
     }
 
     /// Verifies the origin proof of an object imported from another consortium, and describes where it came from.
-    pub(super) fn check_import(&mut self, current: &IndexedLeaf<'_>, share: &PublishShare) -> Option<String> {
+    pub(super) fn verify_and_record_import(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &PublishShare,
+    ) -> Option<String> {
         let proof = match OriginProof::from_share(share) {
             Ok(Some(proof)) => proof,
             // Without a proof, the object is the hub's own.
@@ -182,22 +187,16 @@ impl RecordChecker<'_, '_> {
         share: &PublishShare,
         proof: &OriginProof,
     ) -> Option<LoggedImport> {
-        let transfer = self.transfer_context(current)?;
+        let transfer = self.build_transfer_context(current)?;
         let partner = proof.consortium();
         let tlp = share.marking.tlp;
 
-        // The import needs an agreement with the partner, and its confidentiality label (TLP) must not be
-        // stricter than the agreed maximum, the ceiling.
         let agreement = self.cx.agreements.find_permitting_agreement(&transfer, &partner);
-        match agreement {
-            Ok(entry) if tlp > entry.ceiling => {
-                self.report_invalid_import(current, &partner, &format!("{tlp} is above the ceiling, {}", entry.ceiling))
-            }
-            Ok(_) => {}
-            Err(fault) => self.report_invalid_import(current, &partner, fault),
+        if let Some(fault) = find_agreement_violation(agreement, tlp) {
+            self.report_invalid_import(current, &partner, &fault);
         }
 
-        // It also needs a valid proof that one of the partner's hubs published it.
+        // The import also needs a valid proof that one of the partner's hubs published it.
         let link = agreement.ok().map(|entry| entry.link);
         let proof_status = self.verify_origin(proof, share, &transfer, link).unwrap_or_else(|fault| {
             self.report_invalid_import(current, &partner, &fault);
@@ -245,7 +244,7 @@ impl RecordChecker<'_, '_> {
         let origin = match proof.verify(share, rosters, &agreements.verifier) {
             Ok(origin) => origin,
 
-            // Our copy of the partner's member list is too old, which is no fault of the import.
+            // Our copy of the partner's member list is too old, which is not a fault of the import.
             Err(error) if error.needs_newer_roster() => return Ok(OriginProofStatus::NotChecked),
             Err(error) => return Err(format!("its origin is not proven: {}", format_error(&error))),
         };
@@ -266,7 +265,6 @@ impl RecordChecker<'_, '_> {
 
     /// Adds one finding per partner with the number of imports whose origin could not be checked.
     pub(super) fn report_unchecked_imports_per_partner(&mut self) {
-        self.out.transfers.truncate(self.out.signed_size);
         if !self.expects_private_records {
             return;
         }
@@ -297,10 +295,19 @@ impl RecordChecker<'_, '_> {
     }
 
     /// The hub, time and roster version of this leaf; `None` if no roster lists the log.
-    fn transfer_context(&self, current: &IndexedLeaf<'_>) -> Option<TransferContext> {
+    fn build_transfer_context(&self, current: &IndexedLeaf<'_>) -> Option<TransferContext> {
         let hub = self.owner.as_ref()?.hub;
         let time = current.leaf.time.0;
         let known = self.roster_order.newest_version_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
         Some(TransferContext { hub, time, known_roster: known })
+    }
+}
+
+/// Says why an import labelled `tlp` is not allowed: there is no agreement, or the label is above its ceiling.
+fn find_agreement_violation(agreement: Result<&Partner, &str>, tlp: Tlp) -> Option<String> {
+    match agreement {
+        Ok(entry) if tlp > entry.ceiling => Some(format!("{tlp} is above the ceiling, {}", entry.ceiling)),
+        Ok(_) => None,
+        Err(fault) => Some(fault.to_owned()),
     }
 }

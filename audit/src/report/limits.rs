@@ -19,16 +19,17 @@ impl AuditLimitations {
             "The logs do not show what a hub does outside this system.".to_owned(),
         ];
 
-        Self::add_record_limits(&mut list, logs);
-        Self::add_scope_limits(&mut list, request, options, logs);
-        Self::add_confirmation_limits(&mut list, logs);
+        Self::add_time_and_recipient_limitations(&mut list, logs);
+        Self::add_absent_record_limitations(&mut list, logs);
+        Self::add_scope_limitations(&mut list, request, options, logs);
+        Self::add_confirmation_limitations(&mut list, logs);
         Self(list)
     }
 
     /// Adds sentences to `list`, the part of the audit report that says what the audit could not prove, so that a
     /// clean result is not taken for more than it is. These are about what the audited logs do not show: later
-    /// entries, actual recipients, and erased or omitted records. Each is added only if it applies.
-    fn add_record_limits(list: &mut Vec<String>, logs: &[LogReport]) {
+    /// entries and actual recipients. Each is added only if it applies.
+    fn add_time_and_recipient_limitations(list: &mut Vec<String>, logs: &[LogReport]) {
         let in_scope = || logs.iter().filter(|log| log.in_scope);
 
         // The logs end at different times. Only up to the earliest of them is the picture complete.
@@ -47,6 +48,11 @@ impl AuditLimitations {
                     .to_owned(),
             );
         }
+    }
+
+    /// Adds how many records of the audited logs were erased, or left out of the export.
+    fn add_absent_record_limitations(list: &mut Vec<String>, logs: &[LogReport]) {
+        let in_scope = || logs.iter().filter(|log| log.in_scope);
 
         // An erased record leaves its log entry (leaf) behind, but its handling restrictions can no longer be read.
         let erased: u64 = in_scope().map(|log| log.records.erased).sum();
@@ -66,7 +72,7 @@ impl AuditLimitations {
 
     /// Adds sentences to `list`, the part of the audit report that says what the audit could not prove. These are
     /// about what the auditor's own choice of hubs and records leaves out.
-    fn add_scope_limits(
+    fn add_scope_limitations(
         list: &mut Vec<String>,
         request: &ReplayRequest<'_>,
         options: &ReplayOptions<'_>,
@@ -97,7 +103,7 @@ impl AuditLimitations {
     }
 
     /// Adds what other hubs cannot or need not confirm.
-    fn add_confirmation_limits(list: &mut Vec<String>, logs: &[LogReport]) {
+    fn add_confirmation_limitations(list: &mut Vec<String>, logs: &[LogReport]) {
         let mut tallies = logs.iter().filter_map(|log| log.confirmations.as_ref());
         if tallies.any(|tally| tally.needed.is_none() && tally.demand != "policy file") {
             list.push(

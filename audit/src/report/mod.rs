@@ -196,7 +196,7 @@ impl Report {
         if logs.is_empty() && accumulator.findings.worst_of_bundles().is_none() {
             accumulator.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
-        let worst = overall_verdict(&accumulator.findings, &logs);
+        let worst = compute_overall_verdict(&accumulator.findings, &logs);
 
         // Tell the reader what this audit cannot prove.
         let mut limits = AuditLimitations::for_replay(request, options, &logs);
@@ -263,7 +263,7 @@ impl Report {
 }
 
 /// Returns the worst verdict among the bundles, the logs in scope, and any fork or forgery in other logs.
-fn overall_verdict(findings: &Findings, logs: &[LogReport]) -> Verdict {
+fn compute_overall_verdict(findings: &Findings, logs: &[LogReport]) -> Verdict {
     let fork_or_forgery = findings.worst_of_logs().filter(|verdict| *verdict >= Verdict::Diverged);
     let worst_in_scope = logs.iter().filter(|log| log.in_scope).map(|log| log.judged).max();
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use cresset_protocol::ids::{LogId, ObjectUuid};
 
 use super::{LogReport, Report, RosterReport, ScopeSource};
-use crate::alerts::format_elapsed;
+use crate::alerts::{AlertTimeline, format_elapsed};
 use crate::finding::Finding;
 use crate::formatting::format_rfc3339;
 use crate::journey::ObjectJourney;
@@ -118,22 +118,7 @@ impl Report {
 
     fn write_alerts(&self, out: &mut String) -> std::fmt::Result {
         for timeline in &self.alerts.timelines {
-            writeln!(out, "\nAlert {}{}", timeline.alert, if timeline.exercise { " (exercise)" } else { "" })?;
-            if let Some(aware) = timeline.aware {
-                writeln!(out, "  {}  awareness, as the sender states it", format_rfc3339(aware))?;
-            }
-            for step in &timeline.steps {
-                let after =
-                    step.elapsed_s.map(|seconds| format!("after {}: ", format_elapsed(seconds))).unwrap_or_default();
-                writeln!(
-                    out,
-                    "  {}  {after}{} ({} leaf {})",
-                    format_rfc3339(step.time),
-                    step.what,
-                    step.by,
-                    step.index
-                )?;
-            }
+            write_alert_timeline(out, timeline)?;
         }
         if self.alerts.steps_omitted > 0 {
             writeln!(out, "\n{} older or unreadable alert steps are not listed", self.alerts.steps_omitted)?;
@@ -151,7 +136,7 @@ impl Report {
             writeln!(out, "\n{} log entries about other objects are not listed", self.objects_omitted)?;
         }
         if !self.objects.is_empty() {
-            writeln!(out, "\n{}", self.titles.reliability_notes().join("\n"))?;
+            writeln!(out, "\n{}", self.titles.list_reliability_notes().join("\n"))?;
         }
         Ok(())
     }
@@ -193,6 +178,20 @@ impl Report {
     pub(crate) fn log_name<'r>(&'r self, log: &'r str) -> &'r str {
         self.logs.iter().find(|known| known.log == log).map_or(log, |known| known.origin.as_str())
     }
+}
+
+/// Writes one alert's heading and steps.
+fn write_alert_timeline(out: &mut String, timeline: &AlertTimeline) -> std::fmt::Result {
+    writeln!(out, "\nAlert {}{}", timeline.alert, if timeline.exercise { " (exercise)" } else { "" })?;
+    if let Some(aware) = timeline.aware {
+        writeln!(out, "  {}  awareness, as the sender states it", format_rfc3339(aware))?;
+    }
+
+    for step in &timeline.steps {
+        let after = step.elapsed_s.map(|seconds| format!("after {}: ", format_elapsed(seconds))).unwrap_or_default();
+        writeln!(out, "  {}  {after}{} ({} leaf {})", format_rfc3339(step.time), step.what, step.by, step.index)?;
+    }
+    Ok(())
 }
 
 impl RosterReport {

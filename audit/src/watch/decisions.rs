@@ -89,7 +89,7 @@ fn report_and_clear_missing_records(
 
 fn load_policies(reader: &LogReader<'_>) -> IntakeResult<BundleSet> {
     let mut findings = Findings::default();
-    let policies = crate::replay::load_policies(std::slice::from_ref(reader.bundle), &mut findings);
+    let policies = crate::replay_inputs::load_policies(std::slice::from_ref(reader.bundle), &mut findings);
     match findings.into_parts().0.pop() {
         Some(finding) => Err(IntakeError::Unreadable(finding.what)),
         None => Ok(policies),

@@ -84,8 +84,8 @@ impl Intake<'_> {
             self.findings.push((FindingKind::Fork, "roster".to_owned(), message));
         }
 
-        self.verify_and_read_logs(&bundle, chain)?;
-        Ok(self.compare_heads(chain)?)
+        self.verify_and_ingest_logs(&bundle, chain)?;
+        Ok(self.check_heads_and_record_confirmations(chain)?)
     }
 
     /// Rejects a bundle of another consortium, and defers one from the future.
@@ -106,7 +106,7 @@ impl Intake<'_> {
     }
 
     /// Verifies the bundle's signature, and reads each of its logs that a roster lists.
-    fn verify_and_read_logs(&mut self, bundle: &Bundle<'_>, chain: &RosterChain) -> IntakeResult<()> {
+    fn verify_and_ingest_logs(&mut self, bundle: &Bundle<'_>, chain: &RosterChain) -> IntakeResult<()> {
         let signature = VerifiedBundleSignature::verify(bundle, chain).map_err(IntakeError::Invalid)?;
         for listed in &bundle.manifest().logs {
             let Some((hub, entry)) = find_log_entry(chain, &listed.log) else { continue };
@@ -114,7 +114,7 @@ impl Intake<'_> {
             let owner_signature = if listed.own { signature.as_ref() } else { None };
 
             // A fault in one log must not keep the others from being read.
-            if let Err(error) = self.read_log(&reader, owner_signature) {
+            if let Err(error) = self.verify_and_ingest_log(&reader, owner_signature) {
                 self.record_error(error, &entry.origin)?;
             }
 
@@ -130,19 +130,23 @@ impl Intake<'_> {
     }
 
     /// `signature` is the bundle's, if the log's own hub made it.
-    fn read_log(&mut self, reader: &LogReader<'_>, signature: Option<&VerifiedBundleSignature>) -> IntakeResult<()> {
+    fn verify_and_ingest_log(
+        &mut self,
+        reader: &LogReader<'_>,
+        signature: Option<&VerifiedBundleSignature>,
+    ) -> IntakeResult<()> {
         ensure_valid(reader.listed.origin.as_str() == reader.entry.origin, "the manifest names another origin")?;
         let tree = StoredTree::open(self.directory, &reader.listed.log)?;
         let log = self.state.logs.entry(reader.listed.log).or_default();
 
-        logs::check_newest_checkpoint(
+        logs::verify_and_record_newest_checkpoint(
             reader,
             log,
             &tree,
             signature.map(|signature| signature.time),
             &mut self.findings,
         )?;
-        logs::append_new_leaves(reader, log, &tree, &mut self.findings)?;
+        logs::verify_and_append_new_leaves(reader, log, &tree, &mut self.findings)?;
         if signature.is_some_and(|signature| signature.format_scope_options().is_none()) {
             decisions::check_private_records(reader, log, &tree, &mut self.findings)?;
         }
@@ -150,7 +154,7 @@ impl Intake<'_> {
     }
 
     /// Compares the newest root that each hub has recorded for each other log with the stored tree.
-    fn compare_heads(&mut self, chain: &RosterChain) -> io::Result<()> {
+    fn check_heads_and_record_confirmations(&mut self, chain: &RosterChain) -> io::Result<()> {
         let sizes: Vec<_> = self.state.logs.iter().map(|(id, log)| (*id, log.verified.size)).collect();
         for (id, size) in sizes {
             let tree = StoredTree::open(self.directory, &id)?;
@@ -171,6 +175,7 @@ impl Intake<'_> {
     }
 }
 
+/// Adds the bundle's new rosters to `chain`, in order. Fails if a version is skipped.
 fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
     for path in bundle.below("roster/") {
         let signed: SignedRoster =
@@ -180,16 +185,21 @@ fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeR
             return Err(missing_roster_error(version - 1));
         }
 
-        match chain {
-            Some(chain) if chain.by_digest(&roster_digest(&signed.body)).is_some() => {}
-            Some(chain) => {
-                chain.accept(&signed, bundle.manifest().created, &Verifier).map_err(invalid_error)?;
-            }
-            None => {
-                *chain =
-                    Some(RosterChain::found(&bundle.manifest().consortium, &signed, &Verifier).map_err(invalid_error)?)
-            }
-        }
+        add_roster_if_new(bundle, &signed, chain)?;
+    }
+    Ok(())
+}
+
+/// Verifies a roster and adds it to `chain`, unless it is known. Without a chain, it must be the founding roster.
+fn add_roster_if_new(bundle: &Bundle<'_>, signed: &SignedRoster, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
+    let manifest = bundle.manifest();
+    let Some(known) = chain.as_mut() else {
+        *chain = Some(RosterChain::found(&manifest.consortium, signed, &Verifier).map_err(invalid_error)?);
+        return Ok(());
+    };
+
+    if known.by_digest(&roster_digest(&signed.body)).is_none() {
+        known.accept(signed, manifest.created, &Verifier).map_err(invalid_error)?;
     }
     Ok(())
 }

@@ -26,14 +26,14 @@ pub(super) const FORK: &str = "it has signed two different histories";
 pub(super) type NewFindings = Vec<(FindingKind, String, String)>;
 
 /// Compares the bundle's newest checkpoint with what is known. `exported` is the bundle's time, if the log's hub signed it.
-pub(super) fn check_newest_checkpoint(
+pub(super) fn verify_and_record_newest_checkpoint(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
     exported: Option<u64>,
     findings: &mut NewFindings,
 ) -> IntakeResult<()> {
-    report_evidence_files(reader, findings)?;
+    verify_and_report_evidence_files(reader, findings)?;
 
     let size = reader.listed.size.0;
     let Some(signed) = reader.verify_checkpoint(&reader.paths().checkpoint(), size)? else { return Ok(()) };
@@ -80,12 +80,12 @@ fn record_exported_size(reader: &LogReader<'_>, log: &mut WatchedLog, time: u64)
 }
 
 /// Verifies the fork evidence that the bundle stores beside the log, and reports each proven fork.
-fn report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFindings) -> IntakeResult<()> {
+fn verify_and_report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFindings) -> IntakeResult<()> {
     let prefix = format!("logs/{}/evidence/", reader.listed.log);
     for path in reader.bundle.below(&prefix) {
         let share: EvidenceShare =
             codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(invalid_error)?;
-        let origin = identify_forked_log(reader, &share).map_err(IntakeError::Invalid)?;
+        let origin = verify_fork_and_name_log(reader, &share).map_err(IntakeError::Invalid)?;
         findings.push((FindingKind::Fork, origin, FORK.to_owned()));
     }
     Ok(())
@@ -95,7 +95,7 @@ fn report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFindings) -> 
 /// the Merkle `tree`, whose root must then match a checkpoint, the hub's signed statement of the log's size and
 /// root. Does nothing without new entries or a usable checkpoint. After an error, `log` and `findings` are
 /// unchanged.
-pub(super) fn append_new_leaves(
+pub(super) fn verify_and_append_new_leaves(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
@@ -120,7 +120,7 @@ pub(super) fn append_new_leaves(
         let entries = entries?;
         tree.write_leaves(size, entries.iter().map(|(_, entry)| entry.leaf.hash()))?;
         size += entries.len() as u64;
-        apply_entries(reader, &mut updated_log, entries, &mut pending_findings)?;
+        check_and_apply_public_entries(reader, &mut updated_log, entries, &mut pending_findings)?;
     }
 
     check_new_root(reader, tree, known_size, end, signed.checkpoint.root)?;
@@ -152,7 +152,7 @@ fn check_new_root(
 }
 
 /// Checks the public part of each entry, and updates `log` with it.
-fn apply_entries(
+fn check_and_apply_public_entries(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     entries: Vec<(u64, Entry)>,
@@ -164,7 +164,7 @@ fn apply_entries(
             entry.opening = None;
         }
         entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid_error)?;
-        if let Some((from, until)) = log.silence.detect_silence_before(&entry.leaf) {
+        if let Some((from, until)) = log.silence.record_leaf_and_detect_silence(&entry.leaf) {
             findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), describe_past_silence(from, until)));
         }
         apply_public_record(reader, log, index, &entry, findings);
@@ -221,26 +221,29 @@ fn apply_public_record(
         return report(FindingKind::NotReplayed, UNKNOWN.to_owned());
     }
 
-    // Three kinds of record matter here: what the hub saw of other logs, the end of its own, and proof of a fork.
     let Some(opening) = &entry.opening else { return };
     match PublicShare::decode(&entry.leaf, &reader.listed.log, &opening.share) {
         Ok(PublicShare::Heads(share)) => log.heads.extend(share.heads.iter().map(|head| (head.log, *head))),
         Ok(PublicShare::Close(_)) => log.is_closed = true,
-        Ok(PublicShare::Evidence(share)) => match identify_forked_log(reader, &share) {
-            // Valid proof counts against the accused log, and invalid proof against the one that presents it.
-            Ok(origin) => findings.push((FindingKind::Fork, origin, FORK.to_owned())),
-            Err(reason) => report(FindingKind::Invalid, format!("leaf {index}: {reason}")),
-        },
+        Ok(PublicShare::Evidence(share)) => verify_and_report_evidence(reader, index, &share, findings),
         Ok(_) => {}
 
-        // Content from a newer version is no fault of the hub. Any other decoding error is.
+        // Content from a newer version is not a fault of the hub. Any other decoding error is.
         Err(ShareError::Codec(_, CodecError::UnknownContent)) => report(FindingKind::NotReplayed, UNKNOWN.to_owned()),
         Err(error) => report(FindingKind::Invalid, format!("leaf {index}: {}", format_error(&error))),
     }
 }
 
+/// Reports valid fork evidence against the accused log, and invalid evidence against the log that presents it.
+fn verify_and_report_evidence(reader: &LogReader<'_>, index: u64, share: &EvidenceShare, findings: &mut NewFindings) {
+    findings.push(match verify_fork_and_name_log(reader, share) {
+        Ok(origin) => (FindingKind::Fork, origin, FORK.to_owned()),
+        Err(reason) => (FindingKind::Invalid, reader.entry.origin.clone(), format!("leaf {index}: {reason}")),
+    });
+}
+
 /// Verifies fork evidence, and returns the origin of the forked log.
-fn identify_forked_log(reader: &LogReader<'_>, share: &EvidenceShare) -> Result<String, String> {
+fn verify_fork_and_name_log(reader: &LogReader<'_>, share: &EvidenceShare) -> Result<String, String> {
     verify_fork_evidence(reader.chain, share).map_err(|reason| format!("invalid fork evidence: {reason}"))?;
     Ok(find_log_entry(reader.chain, &share.log).map_or_else(|| share.log.to_string(), |(_, log)| log.origin.clone()))
 }

@@ -141,33 +141,40 @@ impl WatchStatus {
     /// finding or on a hub that has stopped exporting. `now` is reported as the time of the last scan. Label values
     /// need no escaping: the rules for the member list keep hub and log names free of special characters.
     pub fn to_metrics(&self, now: UnixSeconds) -> String {
-        // A sample is the text that follows the metric's name, such as `{kind="fork"} 0`. Every kind of finding
-        // gets one, even if its count is zero.
-        let findings = KINDS.map(|(_, kind, _)| {
-            let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
-            format!("{{kind=\"{kind}\"}} {total}")
-        });
+        // A sample is the text that follows the metric's name, such as `{kind="fork"} 0`.
+        let findings = KINDS.map(|(_, kind, _)| self.format_finding_count_sample(kind));
         let exports: Vec<String> = self.exports.iter().map(|(hub, time)| format!("{{hub=\"{hub}\"}} {time}")).collect();
 
         // This sample has no labels, which leaves only the space and the value.
         let scanned = [format!(" {}", now.0)];
 
-        // These have one sample for each log.
-        let checkpoints = self.format_log_metric_samples(|log| log.newest);
-        let confirmed = self.format_log_metric_samples(|log| log.confirmed_size);
-
         [
             format_gauge("scan_timestamp_seconds", "When the watcher last looked for bundles.", &scanned),
             format_gauge("findings", "Findings by kind.", &findings),
             format_gauge("bundle_timestamp_seconds", "When a hub exported its newest bundle.", &exports),
+            self.format_log_gauges(),
+        ]
+        .concat()
+    }
+
+    /// Returns the sample with the number of findings of this `kind`, even if that is zero.
+    fn format_finding_count_sample(&self, kind: &str) -> String {
+        let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
+        format!("{{kind=\"{kind}\"}} {total}")
+    }
+
+    /// Formats the gauges that have one sample for each log.
+    fn format_log_gauges(&self) -> String {
+        let checkpoints = self.format_log_metric_samples(|log| log.newest);
+        let leaves = self.format_log_metric_samples(|log| log.size);
+        let confirmed = self.format_log_metric_samples(|log| log.confirmed_size);
+        let releases = self.format_log_metric_samples(|log| log.releases);
+
+        [
             format_gauge("checkpoint_timestamp_seconds", "When a log signed its newest checkpoint.", &checkpoints),
-            format_gauge("leaves", "Verified leaves.", &self.format_log_metric_samples(|log| log.size)),
+            format_gauge("leaves", "Verified leaves.", &leaves),
             format_gauge("confirmed_leaves", "Leaves that a majority of the other Member States confirm.", &confirmed),
-            format_gauge(
-                "releases",
-                "Releases whose decisions were checked.",
-                &self.format_log_metric_samples(|log| log.releases),
-            ),
+            format_gauge("releases", "Releases whose decisions were checked.", &releases),
         ]
         .concat()
     }

@@ -53,11 +53,11 @@ impl Watcher {
     pub fn scan(&mut self, inboxes: &[PathBuf], now: UnixSeconds) -> Result<u64> {
         let mut files = BTreeMap::new();
         for inbox in inboxes {
-            list_bundles(inbox, &mut files)
+            collect_tar_files(inbox, &mut files)
                 .with_context(|| format!("cannot read the directory `{}`", inbox.display()))?;
         }
         let before = self.count_verified_leaves();
-        self.verify_files(&files, now.0)
+        self.ingest_files_and_save_state(&files, now.0)
             .with_context(|| format!("cannot update the state in `{}`", self.directory.display()))?;
         Ok(self.count_verified_leaves() - before)
     }
@@ -68,30 +68,41 @@ impl Watcher {
     }
 
     /// Verifies each file that is new, has changed or has stopped waiting, and saves the state after each pass.
-    fn verify_files(&mut self, files: &BundleFiles, now: u64) -> io::Result<()> {
+    fn ingest_files_and_save_state(&mut self, files: &BundleFiles, now: u64) -> io::Result<()> {
         // Forget files that are gone or have changed.
         self.state.files.retain(|name, seen| files.get(name).is_some_and(|(_, stamp)| *stamp == seen.stamp));
 
         // A file can fill the gap before one that was read earlier, so repeat until a pass reads nothing.
         loop {
             let rosters_before = self.count_rosters();
-            let has_read = self.read_due_files(files, now)?;
+            let has_read = self.ingest_due_files(files, now)?;
 
-            if let Some(chain) = &self.chain
-                && self.count_rosters() != rosters_before
-            {
-                replace_file(&self.directory.join(ROSTER_FILE), &chain.to_file().to_bytes())?;
-            }
+            self.save_rosters_if_changed(rosters_before)?;
             if !has_read {
                 return Ok(());
             }
-            let state = minicbor::to_vec(&self.state).map_err(io::Error::other)?;
-            replace_file(&self.directory.join(STATE_FILE), &state)?;
+            self.save_state()?;
         }
     }
 
+    /// Writes the roster chain to the state directory, unless it still has `count_before` rosters.
+    fn save_rosters_if_changed(&self, count_before: usize) -> io::Result<()> {
+        if let Some(chain) = &self.chain
+            && self.count_rosters() != count_before
+        {
+            replace_file(&self.directory.join(ROSTER_FILE), &chain.to_file().to_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// Writes what has been verified and found to the state directory.
+    fn save_state(&self) -> io::Result<()> {
+        let state = minicbor::to_vec(&self.state).map_err(io::Error::other)?;
+        replace_file(&self.directory.join(STATE_FILE), &state)
+    }
+
     /// Reads each file that is due once, and returns whether there was any.
-    fn read_due_files(&mut self, files: &BundleFiles, now: u64) -> io::Result<bool> {
+    fn ingest_due_files(&mut self, files: &BundleFiles, now: u64) -> io::Result<bool> {
         let mut has_read = false;
         for (name, (path, stamp)) in files {
             if !self.should_read(name, now) {
@@ -144,7 +155,7 @@ impl Watcher {
 /// The path and [stamp](SeenFile::stamp) of each file, by the name that the state uses.
 type BundleFiles = BTreeMap<String, (PathBuf, (u64, i64, i64))>;
 
-fn list_bundles(inbox: &Path, files: &mut BundleFiles) -> io::Result<()> {
+fn collect_tar_files(inbox: &Path, files: &mut BundleFiles) -> io::Result<()> {
     for entry in fs::read_dir(inbox)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "tar")
