@@ -57,15 +57,7 @@ pub fn back_up(
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let attachment_copy = cresset_attachments::backup::back_up(store, attachments, directory);
 
-    // Objects are stored encrypted, so a backup without their keys is unreadable.
-    let mut warnings = Vec::new();
-    if !manifest.has_data_keys() {
-        warnings
-            .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
-    } else if attachment_copy.is_ok() {
-        // Monitoring counts only a backup that is both readable and complete.
-        warnings.extend(record_backup_time(store, now));
-    }
+    let mut warnings = Vec::from_iter(record_time_if_complete(store, &manifest, attachment_copy.is_ok(), now));
 
     // Also save what was erased and what operators decided, which a restore must not undo.
     warnings.extend(back_up_erasures_and_actions(store, data_dir, directory));
@@ -82,8 +74,22 @@ pub fn back_up(
     })
 }
 
-/// Records the time of a complete backup. Returns a warning if that fails.
-fn record_backup_time(store: &Store, now: UnixSeconds) -> Option<String> {
+/// Records a backup's time for monitoring, if it has its keys and attachments. Returns a warning if it lacks the
+/// keys, or if the time cannot be recorded.
+fn record_time_if_complete(
+    store: &Store,
+    manifest: &BackupManifest,
+    has_attachments: bool,
+    now: UnixSeconds,
+) -> Option<String> {
+    // Objects are stored encrypted, so a backup without their keys is unreadable.
+    if !manifest.has_data_keys() {
+        return Some("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
+    }
+    if !has_attachments {
+        return None;
+    }
+
     let error = set_last_backup_time(store, now).err()?;
     Some(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"))
 }

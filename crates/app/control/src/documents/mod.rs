@@ -102,6 +102,24 @@ impl ValidatedFile {
     }
 }
 
+/// The formats and the size of the files that have been read so far.
+#[derive(Default)]
+struct ImportTally {
+    has_misp: bool,
+    has_other_format: bool,
+    valid_bytes: usize,
+}
+
+impl ImportTally {
+    fn record_format(&mut self, name: &str) {
+        if name == "misp" {
+            self.has_misp = true;
+        } else {
+            self.has_other_format = true;
+        }
+    }
+}
+
 impl ValidatedFiles {
     /// Reads and validates the files and folders given to `cresset publish`, before anything is sent to the hub. An
     /// invalid file is normally listed in `failed`, and the others go ahead. If any file is in MISP format,
@@ -111,43 +129,47 @@ impl ValidatedFiles {
         let mut result =
             Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
 
-        let mut total_bytes = 0;
-        let mut has_misp = false;
-        let mut has_other_format = false;
+        let mut tally = ImportTally::default();
         for path in files {
-            // Convert the file, and remember which kinds of format have been seen.
-            let content = files::read_file_or_stdin(&path, DOCUMENT_BYTES_MAX)?;
-            let imported = result.import(content, &path);
-            match &imported {
-                Ok((document, _)) if document.name == "misp" => has_misp = true,
-                Ok(_) => has_other_format = true,
-                Err(_) => {}
-            }
-
-            // Sort it into the valid or the failed files.
-            match imported.and_then(|imported| validate_document(&path, imported)) {
-                Ok(document) => {
-                    total_bytes += document.bytes;
-                    result.add_file(document, total_bytes)?;
-                }
-                Err(error) => result.failed.push(file_intake_error(&path, &error)),
-            }
+            result.read_and_record_file(&path, &mut tally)?;
 
             // MISP files are published together or not at all.
-            if has_misp && !result.failed.is_empty() {
-                return Err(result.failed.remove(0));
+            if tally.has_misp {
+                result.take_first_failure()?;
             }
         }
 
         // One error says enough if there was only one file, or if no file could be imported at all.
-        let all_failed = result.files.is_empty() && !result.failed.is_empty();
-        if all_failed && (result.failed.len() == 1 || !has_other_format) {
-            return Err(result.failed.remove(0));
+        if result.files.is_empty() && (result.failed.len() == 1 || !tally.has_other_format) {
+            result.take_first_failure()?;
         }
 
         // Put files of one format next to each other, for sending in batches.
         result.files.sort_by_key(|document| document.media_type);
         Ok(result)
+    }
+
+    /// Reads one file, and records it as valid or failed. Only an unreadable file or sidecar file is an error.
+    fn read_and_record_file(&mut self, path: &Path, tally: &mut ImportTally) -> Result<(), CommandError> {
+        let content = files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?;
+        let imported = self.import(content, path);
+        if let Ok((document, _)) = &imported {
+            tally.record_format(document.name);
+        }
+
+        match imported.and_then(|imported| validate_document(path, imported)) {
+            Ok(document) => {
+                tally.valid_bytes += document.bytes;
+                self.add_file(document, tally.valid_bytes)?;
+            }
+            Err(error) => self.failed.push(file_intake_error(path, &error)),
+        }
+        Ok(())
+    }
+
+    /// Removes and returns the error of the first invalid file, if there is one.
+    fn take_first_failure(&mut self) -> Result<(), CommandError> {
+        if self.failed.is_empty() { Ok(()) } else { Err(self.failed.remove(0)) }
     }
 
     /// Adds a valid file. `total_bytes` is the size of all valid files so far, including this one.
@@ -194,9 +216,7 @@ impl ValidatedFiles {
 
     /// Returns all files as one batch, because a plan covers exactly one request.
     pub(crate) fn require_single_batch(&mut self) -> Result<Range<usize>, CommandError> {
-        if !self.failed.is_empty() {
-            return Err(self.failed.remove(0));
-        }
+        self.take_first_failure()?;
         let cause = "it cannot be in one plan with the other files";
         match self.files.iter().zip(self.files.iter().skip(1)).find(|(one, next)| !can_share_batch(one, next)) {
             Some((_, other)) => {

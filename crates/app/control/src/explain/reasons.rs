@@ -31,23 +31,7 @@ impl PolicyExplainer {
     pub async fn explain(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
-        run_blocking(move || {
-            let objects =
-                match subject {
-                    ExplainTarget::Published(uuid) => {
-                        vec![recipient.explain_published(&PublishedVersion::load_newest(
-                            &recipient.explainer.publisher,
-                            &uuid,
-                        )?)?]
-                    }
-                    ExplainTarget::Document(file, parameters) => {
-                        let planned = recipient.explainer.plan_file(file, &parameters)?;
-                        planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
-                    }
-                };
-            Ok(recipient.build_response(objects))
-        })
-        .await
+        run_blocking(move || recipient.explain_target(subject)).await
     }
 
     /// Finds changes that would let a hub receive the withheld units, under the current roster and policy.
@@ -107,6 +91,21 @@ struct ExplainedRecipient {
 }
 
 impl ExplainedRecipient {
+    /// Explains the recorded decisions about a published object, or the planned ones about a document.
+    fn explain_target(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
+        let objects = match subject {
+            ExplainTarget::Published(uuid) => {
+                let published = PublishedVersion::load_newest(&self.explainer.publisher, &uuid)?;
+                vec![self.explain_published(&published)?]
+            }
+            ExplainTarget::Document(file, parameters) => {
+                let planned = self.explainer.plan_file(file, &parameters)?;
+                planned.iter().map(|planned| self.explain_planned(planned)).collect::<Result<_, _>>()?
+            }
+        };
+        Ok(self.build_response(objects))
+    }
+
     /// Plans the release of `subject`, and suggests changes for the units that this hub would not get.
     fn suggest_changes_for(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
         let (planned, received) = match subject {
@@ -220,22 +219,14 @@ impl ExplainedRecipient {
 
         // Each decision covers a group of units.
         let mut answers = Vec::new();
-        for mut decision in explain(&engine, table, recipient_index) {
-            let ways = match (decision.outcome, received) {
-                // The hub will get these on publishing, so there is nothing to explain.
-                (Outcome::Permit, None) => continue,
-
+        for decision in explain(&engine, table, recipient_index) {
+            let ways = match decision.outcome {
                 // Policy permits these units now, though an earlier release may have withheld them.
-                (Outcome::Permit, Some(_)) => vec![vec!["you publish it again".to_owned()]],
-                (Outcome::Forbid, _) => self.describe_ways_to_release(&decision, &suggestions),
+                Outcome::Permit => vec![vec!["you publish it again".to_owned()]],
+                Outcome::Forbid => self.describe_ways_to_release(&decision, &suggestions),
             };
-
-            // Units that the hub already has need no explanation.
-            if let Some(received) = received {
-                decision.units.retain(|unit| !received.contains(unit));
-            }
-            if !decision.units.is_empty() {
-                answers.push(ExplainedUnits { released: false, ways, ..to_explained_units(decision, &labels) });
+            if let Some(withheld) = narrow_to_withheld_units(decision, received) {
+                answers.push(ExplainedUnits { released: false, ways, ..to_explained_units(withheld, &labels) });
             }
         }
 
@@ -282,6 +273,20 @@ impl ExplainedRecipient {
     fn group_name(&self, id: &GroupId) -> String {
         self.snapshot.groups.get(id).map_or_else(|| id.to_string(), |group| group.name.clone())
     }
+}
+
+/// Limits a decision to the units that the hub has not `received` or, for an unpublished document, would not get.
+/// Returns `None` if there are no such units.
+fn narrow_to_withheld_units(
+    mut decision: DecisionExplanation,
+    received: Option<&BTreeSet<u32>>,
+) -> Option<DecisionExplanation> {
+    if let Some(received) = received {
+        decision.units.retain(|unit| !received.contains(unit));
+    } else if decision.outcome == Outcome::Permit {
+        return None;
+    }
+    if decision.units.is_empty() { None } else { Some(decision) }
 }
 
 /// The engine that made a decision: the current engine, or one rebuilt from the stored policy bundles.

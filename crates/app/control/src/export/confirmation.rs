@@ -113,31 +113,14 @@ impl<'l> ConfirmationSnapshot<'l> {
         let majority = self.confirmations.majority_threshold();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
 
-        // Read a bounded stretch of what follows. Include the last confirmed leaf, whose time is needed if no leaf
-        // follows it.
-        let start = confirmed_size.saturating_sub(1);
-        let end = size.min(confirmed_size + LEAVES_MAX);
-        let entries = self.local.logs().entries(&self.log, start..end)?;
-        let last_time = entries.last().map(|entry| entry.leaf.time);
-
-        // HEADS leaves only record the heads of other logs, and need no confirmation themselves.
-        let unconfirmed: Vec<(u64, &Leaf)> = (start..)
-            .zip(entries.iter().map(|entry| &entry.leaf))
-            .filter(|(index, leaf)| *index >= confirmed_size && leaf.kind != LeafKind::Heads)
-            .collect();
-
-        // Find the first of these that the audit covers. If there is none, but reading stopped early and within the
-        // audited period, assume that the next leaf needs confirmation.
-        let mut first_unconfirmed = self.find_first_audited_leaf(&unconfirmed, until)?;
-        if first_unconfirmed.is_none() && end < size && last_time.is_some_and(|time| is_not_after_end(time, until)) {
-            first_unconfirmed = Some(end);
-        }
+        let tail = self.read_unconfirmed_tail(confirmed_size, size)?;
+        let first_unconfirmed = self.find_first_audited_leaf(&tail, until)?;
 
         Ok(LogConfirmation {
             of: self.confirmations.others,
             majority,
             confirmed_size,
-            confirmed_until: if confirmed_size == 0 { None } else { find_confirmed_time(&unconfirmed, last_time) },
+            confirmed_until: if confirmed_size == 0 { None } else { tail.find_confirmed_time() },
             first_unconfirmed,
 
             // The Member States that have yet to confirm that leaf.
@@ -145,18 +128,39 @@ impl<'l> ConfirmationSnapshot<'l> {
         })
     }
 
-    /// Returns the index of the first of these leaves that an audit up to `until` needs confirmed.
+    /// Reads a bounded number of the leaves between `confirmed_size` and `size`.
+    fn read_unconfirmed_tail(&self, confirmed_size: u64, size: u64) -> Result<UnconfirmedTail, StoreError> {
+        // Include the last confirmed leaf, whose time is needed if no leaf follows it.
+        let start = confirmed_size.saturating_sub(1);
+        let end = size.min(confirmed_size + LEAVES_MAX);
+        let entries = self.local.logs().entries(&self.log, start..end)?;
+        let last_time = entries.last().map(|entry| entry.leaf.time);
+
+        // HEADS leaves only record the heads of other logs, and need no confirmation themselves.
+        let mut leaves = Vec::new();
+        for (index, entry) in (start..).zip(entries) {
+            if index >= confirmed_size && entry.leaf.kind != LeafKind::Heads {
+                leaves.push((index, entry.leaf));
+            }
+        }
+        Ok(UnconfirmedTail { leaves, last_time, first_unread: (end < size).then_some(end) })
+    }
+
+    /// Returns the index of the first unconfirmed leaf that an audit up to `until` needs confirmed.
     fn find_first_audited_leaf(
         &self,
-        leaves: &[(u64, &Leaf)],
+        tail: &UnconfirmedTail,
         until: Option<UnixSeconds>,
     ) -> Result<Option<u64>, StoreError> {
-        for (index, leaf) in leaves {
+        for (index, leaf) in &tail.leaves {
             if is_not_after_end(leaf.time, until) && !self.may_be_slot(*index, leaf)? {
                 return Ok(Some(*index));
             }
         }
-        Ok(None)
+
+        // If reading stopped early and within the audited period, assume that the next leaf needs confirmation.
+        let ends_within_audit = tail.last_time.is_some_and(|time| is_not_after_end(time, until));
+        Ok(if ends_within_audit { tail.first_unread } else { None })
     }
 
     /// Whether a leaf may be one that the hub logs at fixed intervals, which needs no confirmation. The content of another hub's
@@ -186,11 +190,23 @@ fn is_not_after_end(time: UnixSeconds, until: Option<UnixSeconds>) -> bool {
     until.is_none_or(|until| time <= until)
 }
 
-/// Returns the second before the earliest unconfirmed leaf, or else the time of the last leaf.
-fn find_confirmed_time(unconfirmed: &[(u64, &Leaf)], last_time: Option<UnixSeconds>) -> Option<u64> {
-    match unconfirmed.iter().map(|(_, leaf)| leaf.time.0).min() {
-        Some(earliest) => Some(earliest.saturating_sub(1)),
-        None => last_time.map(|time| time.0),
+/// The start of a log's unconfirmed part.
+struct UnconfirmedTail {
+    /// Its leaves with their indices, except HEADS leaves.
+    leaves: Vec<(u64, Leaf)>,
+    /// The time of the last leaf that was read.
+    last_time: Option<UnixSeconds>,
+    /// The index at which reading stopped, if more leaves follow.
+    first_unread: Option<u64>,
+}
+
+impl UnconfirmedTail {
+    /// Returns the second before the earliest unconfirmed leaf, or else the time of the last leaf.
+    fn find_confirmed_time(&self) -> Option<u64> {
+        match self.leaves.iter().map(|(_, leaf)| leaf.time.0).min() {
+            Some(earliest) => Some(earliest.saturating_sub(1)),
+            None => self.last_time.map(|time| time.0),
+        }
     }
 }
 

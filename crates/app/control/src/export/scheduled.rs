@@ -112,11 +112,9 @@ impl ScheduledExport {
         let previous = self.load_position().unwrap_or_default();
         let mut sizes = previous.parse_sizes();
 
-        // Leave out the older rosters (versions of the member list), which the auditor has from earlier bundles.
-        let mut scope = self.service.build_scope(lifecycle.log.id, false)?;
+        let mut scope = self.service.build_scope(lifecycle.log.id, /* is_whole */ false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
-        scope.rosters.retain(|(version, _)| version.0 >= previous.roster.min(roster));
-        scope.suspensions.clear();
+        omit_membership_history(&mut scope, previous.roster.min(roster));
 
         // Writing advances `sizes` past the leaves that the bundle holds.
         let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, previous.bundles));
@@ -197,6 +195,12 @@ impl ScheduledExport {
         }
         Ok(used)
     }
+}
+
+/// Leaves out past suspensions, and the rosters (member lists) before `first_roster`, which earlier bundles have.
+fn omit_membership_history(scope: &mut BundleScope, first_roster: u64) {
+    scope.rosters.retain(|(version, _)| version.0 >= first_roster);
+    scope.suspensions.clear();
 }
 
 /// The time in the name of a scheduled bundle; `None` for any other file.

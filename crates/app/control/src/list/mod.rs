@@ -69,6 +69,25 @@ enum OriginFilter {
     Others,
 }
 
+/// The objects that may pass the tag filter and are not listed yet; `None` if any object may.
+struct TagCandidates(Option<BTreeSet<ObjectUuid>>);
+
+impl TagCandidates {
+    fn is_empty(&self) -> bool {
+        self.0.as_ref().is_some_and(BTreeSet::is_empty)
+    }
+
+    fn contains(&self, uuid: &ObjectUuid) -> bool {
+        self.0.as_ref().is_none_or(|remaining| remaining.contains(uuid))
+    }
+
+    fn remove(&mut self, uuid: &ObjectUuid) {
+        if let Some(remaining) = &mut self.0 {
+            remaining.remove(uuid);
+        }
+    }
+}
+
 pub(crate) fn routes(service: ObjectListService) -> Router {
     Router::new().route("/v1/objects", get(handle_list)).with_state(service)
 }
@@ -126,13 +145,12 @@ impl ObjectListService {
     fn list_older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.feed_head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
-        // With a tag filter, these are the objects that may have the tag and have not been listed yet.
-        let mut candidates = self.find_tag_candidates(filter)?;
+        let mut candidates = TagCandidates(self.find_tag_candidates(filter)?);
 
         let mut objects = Vec::new();
         let mut position = from.unwrap_or(head);
         let mut next = None;
-        while !candidates.as_ref().is_some_and(BTreeSet::is_empty) {
+        while !candidates.is_empty() {
             let page = self.catalog.changes_after(position, FEED_PAGE).newest_first().next_page()?;
             next = self.fill_page(filter, &page.items, &mut candidates, &mut objects)?;
 
@@ -148,18 +166,18 @@ impl ObjectListService {
     }
 
     /// Fills a page of the object list from a batch of the hub's change history, appending to `objects` each stored
-    /// object that passes `filter`. If `candidates` is given, only those ids qualify, and each is struck off once
-    /// listed. Returns the cursor at which the next page starts, or `None` if the batch ran out first.
+    /// object that passes `filter`. Only `candidates` qualify, and each is removed from them once listed. Returns the
+    /// cursor at which the next page starts, or `None` if the batch ran out first.
     fn fill_page(
         &self,
         filter: &ObjectListFilter,
         changes: &[Change],
-        candidates: &mut Option<BTreeSet<ObjectUuid>>,
+        candidates: &mut TagCandidates,
         objects: &mut Vec<ListedObject>,
     ) -> Result<Option<String>, ServiceError> {
-        for change in changes.iter().filter(|change| change.kind == ChangeKind::Stored) {
+        for change in changes {
             let uuid = &change.record.object.uuid;
-            if candidates.as_ref().is_some_and(|candidates| !candidates.contains(uuid)) {
+            if change.kind != ChangeKind::Stored || !candidates.contains(uuid) {
                 continue;
             }
 
@@ -171,9 +189,7 @@ impl ObjectListService {
                 return Ok(Some(object.cursor));
             }
 
-            if let Some(candidates) = candidates {
-                candidates.remove(uuid);
-            }
+            candidates.remove(uuid);
             objects.push(object);
         }
         Ok(None)

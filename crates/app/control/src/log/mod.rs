@@ -109,7 +109,7 @@ async fn handle_proof(
 impl LogQueryService {
     /// Reads a page of a hub's append-only log for display: up to `limit` entries (leaves) starting at index
     /// `from`, or the last ones without `from`. Also returns the log's size, its root hash and its latest signed
-    /// state. A range past the end is shortened, and is no error.
+    /// state. A range past the end is shortened, and is not an error.
     pub fn read_entries(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogEntriesResponse, ServiceError> {
         let record = self.store.logs.log(log)?;
 

@@ -42,7 +42,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
         write_proof(client, &answer, file)?;
     }
 
-    // A log entry that is not signed yet (`Pending`) has no proof, which is no sign of damage.
+    // A log entry that is not signed yet (`Pending`) has no proof, which is not a sign of damage.
     let is_intact = answer.included || answer.anchoring.level == AnchoringLevel::Pending;
     let exit_code = if is_intact { ExitCode::Ok } else { ExitCode::Integrity };
 

@@ -26,7 +26,7 @@ pub fn render_object(answer: &ObjectResponse) -> String {
         Some(Ok(text)) if !text.contains('\0') => text.replace('\t', "    "),
         Some(_) => "A binary file; `--out FILE` saves it.".to_owned(),
     };
-    // JSON already escapes control characters; `clean` also exposes bidirectional overrides.
+    // JSON already escapes control characters; `escape_untrusted` also exposes bidirectional overrides.
     let lines: Vec<String> = content.lines().map(escape_untrusted).collect();
     format!("{facts}\n{}\n{}\n", units.render(), lines.join("\n"))
 }

@@ -127,13 +127,15 @@ impl PolicyAdminService {
         let approval = to_approval(&by);
         let proposal =
             NationalPolicyProposal { name: request.name, version: request.version, policies: request.policies };
-        let adopted =
-            match run_blocking(move || Ok(national::adopt_bundle(&control.policy, &proposal, &approval)?)).await? {
-                PolicyChangeOutcome::Done(adopted) => adopted,
-                PolicyChangeOutcome::SecondWord(until) => {
-                    return self.record_first_approval("adopt another policy", by, until);
-                }
-            };
+
+        let outcome = run_blocking(move || Ok(national::adopt_bundle(&control.policy, &proposal, &approval)?)).await?;
+        let adopted = match outcome {
+            PolicyChangeOutcome::Done(adopted) => adopted,
+            PolicyChangeOutcome::SecondWord(until) => {
+                return self.record_first_approval("adopt another policy", by, until);
+            }
+        };
+
         self.action_log.append_to_access_log(OperatorActionRecord {
             order: format!("{ORDER}adopt {}", format_bundle_identity(&adopted)),
             by,

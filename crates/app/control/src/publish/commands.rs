@@ -1,116 +1,29 @@
 //! `cresset publish`.
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::{Args, Subcommand, ValueEnum};
-use cresset_api::arguments::LaneArgument;
+use clap::ValueEnum;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::publish::{FileOutcome, exit_code, progress_exit_code};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
 use cresset_hub::config::UnreadTextAction;
-use cresset_hub::duration;
 use cresset_hub::inputs::DerivationInputs;
-use cresset_hub::publish::response::{HoldResponse, PublishResponse, Reassessment};
+use cresset_hub::publish::response::{HoldResponse, PublishResponse, PublishedObject, Reassessment};
 use cresset_policy::PolicySourceText;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use super::types::{CancelPublishRequest, ConfirmWithdrawalsRequest, ReassessRequest};
+pub use super::arguments::{PublishArguments, PublishCommand};
+use super::suggestion::complete_suggested_command;
 use super::{text, unread};
-use crate::documents::{FileOptions, ValidatedFiles};
+use crate::documents::{ValidatedFile, ValidatedFiles};
 use crate::policy::commands::check;
 
 /// A minimal valid document. If the hub rejects it too, the error lies in the options and not in a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
-
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub struct PublishArguments {
-    #[command(subcommand)]
-    pub command: Option<PublishCommand>,
-    /// MISP, STIX, CSAF, IntelMQ, Sigma or YARA files, or indicator lists as text, CSV or Markdown, optionally gzipped; spreadsheets (.xlsx, .ods); a directory of JSON or rule files; or `-` for standard input.
-    #[arg(required = true)]
-    pub file: Vec<PathBuf>,
-    #[command(flatten)]
-    pub(crate) options: FileOptions,
-    /// What to do if a list contains text that the hub does not understand: `ask` (holds if there is no terminal), `hold` it for
-    /// review, or `warn` and publish [default: as configured, else ask at a terminal and warn without one].
-    #[arg(long, value_name = "ask|hold|warn")]
-    pub(crate) unread_text: Option<UnreadTextAction>,
-    /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
-    #[arg(long, value_name = "TLP")]
-    pub(crate) label: Option<String>,
-    /// Replace a narrower MISP distribution of your own events: connected, all. Never changes a label; recorded for the auditor.
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) distribution: Option<String>,
-    /// Sharing groups by name or id, comma-separated.
-    #[arg(long, value_name = "GROUP,..")]
-    pub(crate) group: Option<String>,
-    /// Hubs by country, domain or id, comma-separated.
-    #[arg(long, value_name = "HUB,..")]
-    pub(crate) to: Option<String>,
-    /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
-    #[arg(long)]
-    pub(crate) only: bool,
-    /// Delivery priority. `urgent` overtakes bulk traffic, but never overrides a label.
-    #[arg(long, value_enum, default_value = "normal")]
-    pub(crate) lane: LaneArgument,
-    /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
-    pub(crate) hold: Option<u64>,
-    /// Have all hubs, including this one, destroy the objects at this time (2027-06-30, 2027-06-30T12:00:00Z).
-    #[arg(long, value_name = "TIME", conflicts_with = "plan")]
-    pub(crate) destroy_by: Option<String>,
-    /// Have all hubs destroy the objects after a duration (90d, 12h), or as a configured retention class says.
-    #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
-    pub(crate) retention: Option<String>,
-    /// Let other hubs learn by private matching that this hub has these values. The objects are stored here even if no other hub
-    /// receives them.
-    #[arg(long, conflicts_with = "plan")]
-    pub(crate) matchable: bool,
-    /// A source object, as UUID or UUID@VERSION, or a file that lists sources. Repeatable. When a source is withdrawn, the hub also
-    /// withdraws the derived object. FILE.inputs beside a file adds sources for that file. A new version keeps its sources, unless
-    /// you name others or `none`.
-    #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
-    pub(crate) derived_from: Vec<String>,
-    /// If this publish restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset
-    /// publish confirm`.
-    #[arg(long)]
-    pub(crate) confirm_withdrawals: bool,
-    /// With --feed: the share of its values that an edition may drop without --confirm-edition [default: 50].
-    #[arg(long, value_name = "PERCENT", requires = "feed", value_parser = clap::value_parser!(u8).range(0..=100))]
-    pub(crate) max_drop: Option<u8>,
-    /// With --feed: publish the edition although it looks cut off, or has lost its label.
-    #[arg(long, requires = "feed")]
-    pub(crate) confirm_edition: bool,
-    /// Send only if the result still matches this plan file.
-    #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
-    pub(crate) plan: Option<PathBuf>,
-    /// Show who would receive what, and send nothing.
-    #[arg(long, conflicts_with = "hold")]
-    pub(crate) dry_run: bool,
-    /// Try these national policies in the dry run: a .cedar file or a directory of them.
-    #[arg(long, value_name = "POLICIES", requires = "dry_run", conflicts_with = "plan_out")]
-    pub(crate) policy: Option<PathBuf>,
-    /// Save the plan to a file, for `cresset plan approve` and --plan.
-    #[arg(long, value_name = "PLAN", requires = "dry_run")]
-    pub(crate) plan_out: Option<PathBuf>,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum PublishCommand {
-    /// List publishes that are on hold or were not sent.
-    Waiting,
-    /// Cancel a publish that is on hold.
-    Undo(CancelPublishRequest),
-    /// Confirm the withdrawals that are pending because one publish restricted many stored STIX files.
-    Confirm(ConfirmWithdrawalsRequest),
-    /// Republish stored STIX files without the restrictions that no stored object imposes any more.
-    Reassess(ReassessRequest),
-}
 
 /// `configured` is `[publish] unread_text`.
 pub fn run(
@@ -232,10 +145,7 @@ impl PublishCommandReport {
         for document in sender.documents.files.get(batch).unwrap_or_default() {
             let mut uuids = Vec::new();
             for object in objects.by_ref().take(document.objects) {
-                if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
-                    *command = complete_suggested_command(command, sender.arguments, &document.path);
-                }
-                object.warnings.extend(document.notes.iter().cloned());
+                sender.add_file_details(object, document);
                 uuids.push(object.uuid.clone());
             }
 
@@ -268,37 +178,49 @@ impl BatchSender<'_> {
     /// Sends the files of `cresset publish` to the hub, and adds each response to `report`. Each batch is a range
     /// of file indices that goes in one request, in order. A file that the hub rejects is skipped, unless all files
     /// must be published together. Any other error ends the sending.
-    fn send_batches(
-        &self,
-        mut batches: Vec<Range<usize>>,
-        report: &mut PublishCommandReport,
-    ) -> Result<(), CommandError> {
+    fn send_batches(&self, batches: Vec<Range<usize>>, report: &mut PublishCommandReport) -> Result<(), CommandError> {
         if self.is_all_or_nothing {
             return self.send_all_or_nothing(batches, report);
         }
+        for batch in batches {
+            self.send_skipping_rejected_files(batch, report)?;
+        }
+        Ok(())
+    }
+
+    /// Sends one batch. If the hub rejects a file in it, halves the batch until that file is alone, so that the
+    /// others are published.
+    fn send_skipping_rejected_files(
+        &self,
+        batch: Range<usize>,
+        report: &mut PublishCommandReport,
+    ) -> Result<(), CommandError> {
         let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
+        match self.send(batch.clone(), self.arguments.dry_run) {
+            Ok(answer) => report.add_batch(answer, self, batch),
 
-        // From here on `batches` is a stack, with the next batch on top.
-        batches.reverse();
-        while let Some(batch) = batches.pop() {
-            match self.send(batch.clone(), self.arguments.dry_run) {
-                Ok(answer) => report.add_batch(answer, self, batch),
+            // Skipping a file would not help: there is no other, or the files are not to blame.
+            Err(error) if is_only_file || !self.is_fault_of_a_file(&error) => return Err(error),
 
-                // Skipping a file would not help: there is no other, or the files are not to blame.
-                Err(error) if is_only_file || !self.is_fault_of_a_file(&error) => return Err(error),
-
-                // The rejected file is found. Report it and carry on.
-                Err(error) if batch.len() == 1 => {
-                    report.files.push(FileOutcome::from_error(&self.attribute_error_to_file(batch.start, error)))
-                }
-                // Some file in the batch is bad. Retry each half, the first half first, to publish the others.
-                Err(_) => {
-                    let middle = batch.start + batch.len() / 2;
-                    batches.extend([middle..batch.end, batch.start..middle]);
-                }
+            // The rejected file is found. Report it and carry on.
+            Err(error) if batch.len() == 1 => {
+                report.files.push(FileOutcome::from_error(&self.attribute_error_to_file(batch.start, error)))
+            }
+            Err(_) => {
+                let middle = batch.start + batch.len() / 2;
+                self.send_skipping_rejected_files(batch.start..middle, report)?;
+                self.send_skipping_rejected_files(middle..batch.end, report)?;
             }
         }
         Ok(())
+    }
+
+    /// Adds what the hub cannot know to an object's result: its file's notes, and its path in a suggested command.
+    fn add_file_details(&self, object: &mut PublishedObject, file: &ValidatedFile) {
+        if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
+            *command = complete_suggested_command(command, self.arguments, &file.path);
+        }
+        object.warnings.extend(file.notes.iter().cloned());
     }
 
     /// Sends batches that must be published together, and stops at the first error.
@@ -348,28 +270,31 @@ impl BatchSender<'_> {
 
     /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
     fn send_or_name_rejected_file(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
-        let error = match self.send(batch.clone(), dry_run) {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
+        self.send(batch.clone(), dry_run).map_err(|error| self.trace_error_to_file(batch, error))
+    }
 
-        if batch.len() == 1
-            && self.documents.derivation_inputs(batch.start).is_some()
-            && self.is_fault_of_a_file(&error)
-        {
-            return Err(self.attribute_error_to_file(batch.start, error));
+    /// Returns an error that names the batch's rejected file, or else `error` itself.
+    fn trace_error_to_file(&self, batch: Range<usize>, error: CommandError) -> CommandError {
+        let is_one_derived_file = batch.len() == 1 && self.documents.derivation_inputs(batch.start).is_some();
+        if is_one_derived_file && self.is_fault_of_a_file(&error) {
+            return self.attribute_error_to_file(batch.start, error);
         }
-
         if batch.len() > 1 && self.is_fault_of_a_file(&error) {
-            for file in batch {
-                let Ok(body) = self.documents.append_batch(Vec::new(), file..file + 1) else { continue };
-                let result = self.send_dry_run(body, self.documents.media_type(file));
-                if let Err(refusal @ CommandError::Client(ClientError::Refused(_))) = result {
-                    return Err(self.attribute_error_to_file(file, refusal));
-                }
+            return self.probe_for_first_rejection(batch).unwrap_or(error);
+        }
+        error
+    }
+
+    /// Tries each file in a dry run of its own, and returns the hub's first rejection, with that file's name.
+    fn probe_for_first_rejection(&self, batch: Range<usize>) -> Option<CommandError> {
+        for file in batch {
+            let Ok(body) = self.documents.append_batch(Vec::new(), file..file + 1) else { continue };
+            let result = self.send_dry_run(body, self.documents.media_type(file));
+            if let Err(refusal @ CommandError::Client(ClientError::Refused(_))) = result {
+                return Some(self.attribute_error_to_file(file, refusal));
             }
         }
-        Err(error)
+        None
     }
 
     fn send_dry_run(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
@@ -404,78 +329,6 @@ impl BatchSender<'_> {
             .with_parameter("confirm_edition", arguments.confirm_edition.then_some(true))
             .with_parameter("dry_run", Some(dry_run))
     }
-}
-
-/// Adds the file name and the user's options to a command that the hub suggests.
-fn complete_suggested_command(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
-    let FileOptions { format, title, encoding, feed, pap, columns, seen, .. } = &arguments.options;
-    let file_options =
-        [("--format", format), ("--title", title), ("--encoding", encoding), ("--feed", feed), ("--pap", pap)];
-
-    let mut parts = Vec::new();
-    for (option, value) in file_options {
-        if let Some(value) = value {
-            parts.push(format!("{option} {}", quote_for_shell(value)));
-        }
-    }
-    parts.extend(columns.iter().map(|column| format!("--column {}", quote_for_shell(column))));
-    parts.extend(seen.iter().map(|date| format!("--seen {}", quote_for_shell(date))));
-
-    if suggested.starts_with("cresset publish ") {
-        parts.extend(format_publish_options(suggested, arguments));
-    }
-
-    parts.push(quote_for_shell(&path.to_string_lossy()));
-    suggested.replacen("FILE", &parts.join(" "), 1)
-}
-
-/// Formats the user's options that a suggested `cresset publish` command must repeat.
-fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
-    let mut options = Vec::new();
-    if let Some(mode) = arguments.unread_text {
-        options.push(format!("--unread-text {mode:?}").to_lowercase());
-    }
-    options.extend(format_replaceable_options(suggested, arguments));
-    for input in &arguments.derived_from {
-        options.push(format!("--derived-from {}", quote_for_shell(input)));
-    }
-    if arguments.only {
-        options.push("--only".to_owned());
-    }
-    if arguments.matchable {
-        options.push("--matchable".to_owned());
-    }
-    if arguments.options.not_inspected {
-        options.push("--not-inspected".to_owned());
-    }
-    options
-}
-
-/// Formats the user's options with a value, except those for which the hub suggests its own.
-fn format_replaceable_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
-    let replaceable = [
-        ("--label", &arguments.label),
-        ("--distribution", &arguments.distribution),
-        ("--group", &arguments.group),
-        ("--to", &arguments.to),
-        ("--destroy-by", &arguments.destroy_by),
-        ("--retention", &arguments.retention),
-    ];
-
-    let mut options = Vec::new();
-    for (option, value) in replaceable {
-        if let Some(value) = value
-            && !suggested.contains(option)
-        {
-            options.push(format!("{option} {}", quote_for_shell(value)));
-        }
-    }
-    options
-}
-
-fn quote_for_shell(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Publishing a document.
 
+mod arguments;
 pub mod commands;
 pub mod holds;
+mod suggestion;
 pub(crate) mod text;
 pub mod types;
 pub(crate) mod unread;

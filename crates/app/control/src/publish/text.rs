@@ -25,12 +25,17 @@ pub(crate) fn render_holds(answer: &HeldPublishList) -> String {
             &hold.recipients.join(" "),
         ]);
     }
-    let refused = answer.holds.iter().filter_map(|hold| Some((hold.id, hold.refused.as_ref()?)));
-    let refused = refused.map(|(id, reason)| {
-        let reason = escape_untrusted(&reason.replace('\n', "; "));
-        format!("\n{id} did not go out: {reason}\nPublish the document again, then run `cresset publish undo {id}`.\n")
-    });
-    format!("{}{}", table.render(), refused.collect::<String>())
+    let refusals: String = answer.holds.iter().filter_map(describe_refused_publish).collect();
+    format!("{}{}", table.render(), refusals)
+}
+
+/// Says why a held publish did not go out, and what to do. `None` unless it was refused.
+fn describe_refused_publish(hold: &HoldResponse) -> Option<String> {
+    let id = hold.id;
+    let reason = escape_untrusted(&hold.refused.as_ref()?.replace('\n', "; "));
+    Some(format!(
+        "\n{id} did not go out: {reason}\nPublish the document again, then run `cresset publish undo {id}`.\n"
+    ))
 }
 
 pub(crate) fn render_cancellation(answer: &HoldResponse) -> String {

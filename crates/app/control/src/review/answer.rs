@@ -5,9 +5,10 @@ use cresset_api::orders::validate_operator_reason;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::IntakeOptions;
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::submit::{PublishMode, ReleaseRequest, parse_intake_options};
 use cresset_hub::publish::{self, MarkingAnswers, PublishError};
-use cresset_hub::review::{self, AppliedAnswer, LocalReviewCase, ReviewQueueCase, ReviewerAnswer};
+use cresset_hub::review::{self, AppliedAnswer, LocalReviewCase, RememberedAnswers, ReviewQueueCase, ReviewerAnswer};
 use cresset_interop::{CorrectedDocument, Format};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::ObjectVersion;
@@ -15,6 +16,15 @@ use cresset_protocol::object::marking::IdentifierRole;
 
 use super::ReviewService;
 use super::types::{AnsweredCase, ReviewAnswerRequest};
+
+/// The parts of a reviewer's answer that are stored, so that they also apply to later publishes.
+struct AnswersToStore<'c> {
+    case: &'c LocalReviewCase,
+    /// The object's answers before and after this one, if they differ.
+    remembered: Option<(RememberedAnswers, RememberedAnswers)>,
+    /// The answers about marking definitions, which other objects may share.
+    markings: MarkingAnswers,
+}
 
 impl ReviewService {
     /// Resolves a review case: one of this hub's documents that was held back with open questions. Corrects the
@@ -39,6 +49,7 @@ impl ReviewService {
         let format = self.publisher.find_format(own.order.media_type.as_deref());
         let (applied, markings) = self.apply_answer(format, own, native, answer.as_ref())?;
         let AppliedAnswer { corrected, version, remembered } = applied;
+        let answers = AnswersToStore { case: own, remembered, markings };
 
         // Tell the reviewer what to correct in the system from which the document came.
         let at_the_source = describe_source_corrections(corrected.at_the_source, options);
@@ -48,50 +59,66 @@ impl ReviewService {
         let (native, parameters) =
             self.publisher.run_intake(corrected.native, without_label, caller.uid, own.order.clone()).await?;
 
-        // Some answers are stored, to apply when the same object is published again.
-        let remember_answers = || match &remembered {
-            Some((_, new_answers)) => new_answers.save(&self.store, &own.uuid),
-            None => Ok(()),
-        };
-
         // The reviewer may ask for the corrected document instead of a publish.
         if request.document {
-            remember_answers()?;
+            self.save_object_answers(&answers)?;
             self.record_review_action(uid, reason, &describe_answer(&request), &case);
             let document = String::from_utf8(native).map_err(ServiceError::internal)?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
 
         // The release records what was overridden by hand, and by whom.
-        let mode =
-            PublishMode::Order(add_overrides(format, parameters, own, (&native, version), options, &request, uid)?);
+        let version = choose_version(format, &native, version)?;
+        let parameters = add_overrides(parameters, own, version, options, request.false_alarm, uid);
+        let published = self.save_answers_and_release(&answers, native, parameters, caller).await?;
+        self.record_review_action(uid, reason, &describe_answer(&request), &case);
+
+        // The answer may also settle other objects that were waiting on the same markings.
+        self.release_waiting_objects(answers.markings, own).await?;
+        Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
+    }
+
+    /// Saves the answers, and then releases the corrected document, whose release reads them. If the release
+    /// fails, rolls the answers back, so that they do not affect the next publish.
+    async fn save_answers_and_release(
+        &self,
+        answers: &AnswersToStore<'_>,
+        native: Vec<u8>,
+        parameters: PublishParameters,
+        caller: Caller,
+    ) -> Result<PublishResponse, ServiceError> {
         let release = ReleaseRequest {
             native: native.into(),
-            mode,
+            mode: PublishMode::Order(parameters),
             publisher: caller.uid,
             hold_s: None,
             store_unreleased: false,
         };
 
-        // Save the answers before the release, which reads them.
-        remember_answers()?;
-        markings.save(&self.publisher)?;
-        let published = match self.publisher.release_or_hold(release).await {
-            Ok(published) => published,
-            Err(error) => {
-                // Roll back a rejected answer, so that it does not affect the next publish.
-                if let Some((previous_answers, _)) = &remembered {
-                    previous_answers.save(&self.store, &own.uuid)?;
-                }
-                markings.discard(&self.publisher)?;
-                return Err(error);
-            }
-        };
-        self.record_review_action(uid, reason, &describe_answer(&request), &case);
+        self.save_object_answers(answers)?;
+        answers.markings.save(&self.publisher)?;
 
-        // The answer may also settle other objects that were waiting on the same markings.
-        self.release_waiting_objects(markings, own).await?;
-        Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
+        let outcome = self.publisher.release_or_hold(release).await;
+        if outcome.is_err() {
+            self.roll_back_answers(answers)?;
+        }
+        outcome
+    }
+
+    /// Stores the answers that apply when the same object is published again.
+    fn save_object_answers(&self, answers: &AnswersToStore<'_>) -> Result<(), ServiceError> {
+        if let Some((_, new_answers)) = &answers.remembered {
+            new_answers.save(&self.store, &answers.case.uuid)?;
+        }
+        Ok(())
+    }
+
+    /// Restores the object's previous answers, and discards those about markings.
+    fn roll_back_answers(&self, answers: &AnswersToStore<'_>) -> Result<(), ServiceError> {
+        if let Some((previous_answers, _)) = &answers.remembered {
+            previous_answers.save(&self.store, &answers.case.uuid)?;
+        }
+        answers.markings.discard(&self.publisher)
     }
 
     /// Releases other objects that were waiting for an answer about the same markings as this case.
@@ -161,20 +188,16 @@ fn describe_source_corrections(correction: String, options: IntakeOptions) -> St
 
 /// Notes in `parameters` what people changed by hand in a reviewed document, so that an auditor sees it in the
 /// release record. An override is, for example, a sharing label that a person chose in place of the document's own.
-/// Merges the overrides of the reviewer's answer (`options`, `request`) with those of the original publish
-/// (`case`).
+/// Merges the overrides of the reviewer's answer (`options`) with those of the original publish (`case`), and files
+/// them under the `version` that will be published.
 fn add_overrides(
-    format: &dyn Format,
     mut parameters: PublishParameters,
     case: &LocalReviewCase,
-    (native, min_version): (&[u8], ObjectVersion),
+    version: ObjectVersion,
     options: IntakeOptions,
-    request: &ReviewAnswerRequest,
+    is_false_alarm: bool,
     user: u32,
-) -> Result<PublishParameters, ServiceError> {
-    // Overrides are filed under the version with which the document `native` will be published.
-    let version = choose_version(format, native, min_version)?;
-
+) -> PublishParameters {
     // Where both override the same thing, this answer wins.
     let amended = parameters.amendments.entry((case.uuid, version)).or_default();
     let original = case.overrides.unwrap_or_default();
@@ -183,8 +206,8 @@ fn add_overrides(
     let distribution = current.distribution.or(original.distribution);
 
     // Nothing was overridden, and no warning was dismissed as a false alarm.
-    if label.is_none() && distribution.is_none() && !request.false_alarm {
-        return Ok(parameters);
+    if label.is_none() && distribution.is_none() && !is_false_alarm {
+        return parameters;
     }
 
     // The version that the source stated is recorded only if another one is published.
@@ -192,11 +215,11 @@ fn add_overrides(
     let stated_version = if source_version == version { None } else { Some(source_version) };
 
     // An answer that overrides nothing leaves the original publisher responsible.
-    let has_new_override = options != IntakeOptions::default() || request.false_alarm;
+    let has_new_override = options != IntakeOptions::default() || is_false_alarm;
     let user = if has_new_override { Some(user) } else { original.user };
 
     amended.overrides = Some(Overrides { label, distribution, stated_version, user });
-    Ok(parameters)
+    parameters
 }
 
 /// Returns the version that a document states, raised to at least `min_version`.
@@ -222,15 +245,19 @@ fn parse_answer(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result
         (Some(label), None) => Ok(Some(ReviewerAnswer::Label(label))),
         (None, None) if options.distribution.is_some() => Ok(None),
         (None, Some(role)) => {
-            let role = match role.as_str() {
-                "attacker" => IdentifierRole::Attacker,
-                "victim" => IdentifierRole::Victim,
-                "bystander" => IdentifierRole::Bystander,
-                _ => return Err(ServiceError::usage_error("invalid role: expected attacker, victim or bystander")),
-            };
+            let role = parse_identifier_role(role)?;
             Ok(Some(ReviewerAnswer::Role { units: request.units.iter().copied().collect(), role }))
         }
         _ => Err(ServiceError::usage_error("give either a label or a role")),
+    }
+}
+
+fn parse_identifier_role(name: &str) -> Result<IdentifierRole, ServiceError> {
+    match name {
+        "attacker" => Ok(IdentifierRole::Attacker),
+        "victim" => Ok(IdentifierRole::Victim),
+        "bystander" => Ok(IdentifierRole::Bystander),
+        _ => Err(ServiceError::usage_error("invalid role: expected attacker, victim or bystander")),
     }
 }
 

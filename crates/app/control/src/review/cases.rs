@@ -12,6 +12,7 @@ use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_protocol::codec;
+use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
@@ -201,15 +202,19 @@ impl ReviewService {
                 .with_hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
         }
 
-        // The policy or the sender's status may also have changed, or a date in the marking may have passed.
+        self.check_policy_and_format(case, record.origin)
+    }
+
+    /// Checks that the current policy accepts a held object of `origin`, and that this software understands it.
+    fn check_policy_and_format(&self, case: &ReceivedCase, origin: HubId) -> Result<(), ServiceError> {
+        // The policy or the sender's status may have changed, or a date in the marking may have passed.
         let view = self.open_stored_view(case)?;
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
-        if let Some(cause) = find_refusal_reason(&self.ingest, record.origin, &leaf, &view) {
+        if let Some(cause) = find_refusal_reason(&self.ingest, origin, &leaf, &view) {
             return Err(ServiceError::usage_error(format!("the policy in force refuses it: {cause}"))
                 .with_hint("`cresset review drop` removes it"));
         }
 
-        // Finally, this version of the software must understand the content.
         if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
             return Err(ServiceError::usage_error(fault).with_hint("upgrade Cresset on this hub first"));
         }

@@ -204,13 +204,25 @@ impl BlockListExplainer {
             return Ok(ListingVerdict { listed: false, score, reason });
         }
 
-        // When a source grows suddenly, its new values need an operator's approval.
+        Ok(match self.describe_approval_obstacle(object, value)? {
+            Some(reason) => ListingVerdict { listed: false, score, reason },
+            None => ListingVerdict { listed: true, score, reason: decision.to_string() },
+        })
+    }
+
+    /// Says why a value lacks the operator's approval that it needs if its source grew suddenly. `None` if it is
+    /// listed.
+    fn describe_approval_obstacle(
+        &self,
+        object: &ExaminedObject,
+        value: &Observable,
+    ) -> Result<Option<String>, ServiceError> {
         let obstacle = match self.block_lists.listing_status(&object.handle.object.uuid, &value.to_string())? {
-            ListingStatus::Listed => return Ok(ListingVerdict { listed: true, score, reason: decision.to_string() }),
+            ListingStatus::Listed => return Ok(None),
             ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
             ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
         };
-        Ok(ListingVerdict { listed: false, score, reason: format!("{obstacle}; see `cresset blocklist status`") })
+        Ok(Some(format!("{obstacle}; see `cresset blocklist status`")))
     }
 }
 

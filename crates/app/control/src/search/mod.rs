@@ -154,7 +154,7 @@ impl ValueSearchService {
         Ok(results)
     }
 
-    /// Describes the objects that contain one value. Also returns the records of those that are no exercise.
+    /// Describes the objects that contain one value. Also returns the records of those that are not exercises.
     fn describe_matches(
         &self,
         snapshot: &MembershipSnapshot,

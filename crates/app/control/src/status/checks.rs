@@ -85,15 +85,8 @@ fn describe_failed_dial(peer: &PeerResponse) -> Option<String> {
 pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     // Estimate how far each peer's clock is from ours, and describe those outside the tolerance.
     let connected = Vec::from_iter(peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected));
-    let mut offsets = Vec::new();
-    let mut deviations = Vec::new();
-    for peer in &connected {
-        let Some(offset_s) = estimate_clock_offset(peer, now) else { continue };
-        offsets.push(offset_s);
-        if offset_s.unsigned_abs() > CLOCK_TOLERANCE_S {
-            deviations.push(format!("the clock of {} is {}", peer.country, format_clock_offset(offset_s)));
-        }
-    }
+    let mut offsets: Vec<i64> = connected.iter().filter_map(|peer| estimate_clock_offset(peer, now)).collect();
+    let deviations: Vec<String> = connected.iter().filter_map(|peer| describe_clock_deviation(peer, now)).collect();
 
     if offsets.is_empty() {
         return Finding::ok(CLOCK_CHECK, format!("{}; no other hub to compare with", format_utc_time(now.0)));
@@ -109,6 +102,15 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     offsets.push(0);
     let voters = connected.len() + 1;
     find_wrong_clock(&offsets, voters, &deviations.join(", "))
+}
+
+/// Says how far a peer's clock is from ours, if that is known and outside the tolerance.
+fn describe_clock_deviation(peer: &PeerResponse, now: UnixSeconds) -> Option<String> {
+    let offset_s = estimate_clock_offset(peer, now)?;
+    if offset_s.unsigned_abs() <= CLOCK_TOLERANCE_S {
+        return None;
+    }
+    Some(format!("the clock of {} is {}", peer.country, format_clock_offset(offset_s)))
 }
 
 /// Decides by majority whose clock is wrong. `offsets` are in seconds from this hub's clock.

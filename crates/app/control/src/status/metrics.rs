@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use cresset_cli::deadlines::{Deadline, DeadlineLevel};
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::status::{self as log_status, SigningStatus};
-use cresset_hub::sync::evidence::{self, MirroredLogStatus};
+use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_provenance::queues::Queue;
@@ -111,13 +111,9 @@ impl StatusService {
         let mut peers = Vec::new();
         let mut statuses = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
-            let mut mirrored_leaves = 0;
-            if let Some(log) = hub.current_log() {
-                mirrored_leaves = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
-                let head_time = self.store.logs.head(&log.id).ok().flatten().map(|head| head.timestamp);
-                statuses.push((hub.domain.clone(), evidence::mirrored_log_status(&self.log, &log.id, head_time)));
-            }
-            peers.push((hub.domain.clone(), connected.contains(&hub.id), mirrored_leaves));
+            let mirror = self.compute_mirror_progress(hub);
+            peers.push((hub.domain.clone(), connected.contains(&hub.id), mirror.mirrored));
+            statuses.extend(mirror.log_status.map(|status| (hub.domain.clone(), status)));
         }
 
         // A figure that cannot be read counts as 0, so that a failing store does not hide the other metrics.
@@ -161,11 +157,7 @@ impl StatusService {
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
-            deadlines: self
-                .collect_deadlines()
-                .into_iter()
-                .map(|deadline| (deadline.urgency_level(self.log.now()), deadline))
-                .collect(),
+            deadlines: self.list_deadlines_with_urgency(),
 
             // Background jobs and outside systems.
             last_backup: backup::last_backup_time(&self.store).unwrap_or(0),
@@ -176,6 +168,11 @@ impl StatusService {
             transfers: self.transfers.status(),
             ready: self.list_readiness_problems().is_empty(),
         }
+    }
+
+    fn list_deadlines_with_urgency(&self) -> Vec<(DeadlineLevel, Deadline)> {
+        let deadlines = self.collect_deadlines().into_iter();
+        deadlines.map(|deadline| (deadline.urgency_level(self.log.now()), deadline)).collect()
     }
 
     /// Why the hub cannot publish; empty if it can. The texts are fixed, because the endpoint is unauthenticated.

@@ -12,6 +12,7 @@ pub mod targets;
 pub mod text;
 pub mod types;
 mod upgrade;
+mod warnings;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -20,7 +21,6 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::ApiResult;
-use cresset_api::orders;
 use cresset_cli::deadlines::Deadline;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::catalog::Catalog;
@@ -28,10 +28,9 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
 use cresset_hub::ingest::IngestService;
 use cresset_hub::lifecycle::LifecycleService;
-use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::{LocalLog, opening_backup};
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
-use cresset_hub::missed::{MissedUpdateService, MissedUpdates};
+use cresset_hub::missed::MissedUpdateService;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
@@ -39,10 +38,8 @@ use cresset_hub::sync::ReplicationStatus;
 use cresset_hub::sync::Replicator;
 use cresset_hub::sync::evidence::{self, MirroredLogStatus};
 use cresset_misp::contributions::Contributions;
-use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
-use cresset_protocol::membership::snapshot::RosterWarning;
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::queues::Queue;
@@ -53,7 +50,7 @@ use self::types::{
     CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
 };
 use crate::contacts::ContactService;
-use crate::disk::{StoreMaintenance, describe_missing_attachments};
+use crate::disk::StoreMaintenance;
 use crate::limits::COUNTED_MAX;
 use crate::publish::holds::HeldPublishService;
 use crate::review::ReviewService;
@@ -276,150 +273,6 @@ impl StatusService {
             database: self.lease.as_ref().map(describe_lease),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
-    }
-
-    /// Lists all warnings for `cresset status`, most severe first. It adds those that only operators get to the
-    /// general ones. The caller passes what it has already loaded: upcoming `deadlines`, objects `queued` for other
-    /// hubs, and the updates that other hubs have `missed`.
-    fn collect_all_warnings(
-        &self,
-        now: UnixSeconds,
-        deadlines: &[Deadline],
-        queued: &[QueuedObjects],
-        missed: Result<&[MissedUpdates], &ServiceError>,
-    ) -> Vec<String> {
-        // Check the connections to the other hubs, and the deliveries that wait for them.
-        let peers = self.list_peers();
-        let mut findings = checks::check_connections(&peers.peers);
-        findings.extend(queued.iter().filter_map(checks::check_deliveries));
-
-        // These are for operators only: the console checks them separately, or must not show them.
-        let mut operator_warnings: Vec<String> =
-            deadlines.iter().filter_map(|deadline| deadline.warning(now)).collect();
-        operator_warnings.extend(peers.clock_warning);
-        operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
-        operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::failure_warning));
-        operator_warnings.extend(describe_missed_updates(missed));
-        operator_warnings.extend(self.holds.held_publish_warning());
-        operator_warnings.extend(self.withdrawals.collect_backlog_warnings());
-        operator_warnings.extend(self.block_lists.warnings());
-        operator_warnings.extend(self.reviews.review_warning());
-
-        self.collect_warnings(now, Some(operator_warnings))
-    }
-
-    /// The warnings for the console. Omits the token, deadlines and peers, which it checks separately, and counts of waiting items,
-    /// which the viewer may not be allowed to see.
-    pub fn collect_console_warnings(&self, now: UnixSeconds) -> Vec<String> {
-        self.collect_warnings(now, None)
-    }
-
-    /// Collects the hub's warnings as sentences, most severe first. The order is simply that of the checks below.
-    /// `operator_warnings` are extra ones for the command line, and are placed among them. The web console passes
-    /// `None`, which also omits problems of the token (the device that holds the signing keys).
-    fn collect_warnings(&self, now: UnixSeconds, operator_warnings: Option<Vec<String>>) -> Vec<String> {
-        let snapshot = self.log.membership.snapshot();
-
-        // Problems of storage, membership and other hubs' logs come first.
-        let mut warnings = self.collect_storage_warnings();
-        warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
-        warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
-
-        // Next is what may keep this hub from signing, publishing or receiving.
-        if let Some(trouble) = self.lifecycle.keys.trouble()
-            && operator_warnings.is_some()
-        {
-            warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
-        }
-        warnings.extend(describe_rescue_roster(&snapshot));
-        warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
-        warnings.extend(self.upgrade_warnings());
-        warnings.extend(self.patch_warnings());
-        warnings.extend(operator_warnings.unwrap_or_default());
-        if let Err(refusal) = self.publisher.first_contact().require_confirmed_roster(self.log.now()) {
-            warnings.push(refusal.message);
-        }
-
-        // Upkeep of rosters (member lists), certificates and contacts comes last.
-        warnings.extend(self.describe_roster_mismatches());
-        warnings.extend(certificate::revocation_warnings(&self.lifecycle));
-        warnings.extend(self.contacts.contacts_warning(now));
-        warnings.extend(self.describe_pending_republication());
-        warnings.extend(list_roster_warnings(&snapshot, now));
-        warnings
-    }
-
-    /// Warns if a hub's log is frozen because it has forked.
-    fn describe_frozen_log(&self, hub: &HubEntry) -> Option<String> {
-        let log = hub.current_log()?;
-        let MirroredLogStatus::Frozen(_) = evidence::mirrored_log_status(&self.log, &log.id, None) else { return None };
-        let origin = &log.origin;
-        Some(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"))
-    }
-
-    /// Warns if the roster lists values for this hub that are not its own.
-    fn describe_roster_mismatches(&self) -> Option<String> {
-        let foreign = self.lifecycle.renewal.roster_mismatches();
-        if foreign.is_empty() {
-            return None;
-        }
-        Some(format!(
-            "the roster's entry for this hub has values that are not this hub's: {}; if nobody here asked for them, call the officers",
-            foreign.join(", ")
-        ))
-    }
-
-    /// Warns if objects of the previous log generation are not published again yet.
-    fn describe_pending_republication(&self) -> Option<String> {
-        match self.store.closed_publishes() {
-            Ok(pending) if pending.is_empty() => None,
-            Ok(pending) => Some(format!(
-                "{} objects from the previous log generation still have to be published again; the service log says why",
-                pending.len()
-            )),
-            Err(error) => Some(error.to_string()),
-        }
-    }
-
-    /// Warnings about data that is lost, and about erased data that is still on disk.
-    fn collect_storage_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
-        if let Some((finding, remedy)) = describe_missing_attachments(self.disk.attachments.missing_file_count()) {
-            warnings.push(format!("{finding}: {remedy}"));
-        }
-        if let Some(cause) = self.lease.as_ref().and_then(Lease::scrub_failure) {
-            warnings.push(cause.problem().context("an erasure is not complete").one_line());
-        }
-        warnings
-    }
-}
-
-/// Warns if the roster in force was approved without the officers' quorum.
-fn describe_rescue_roster(snapshot: &MembershipSnapshot) -> Option<String> {
-    snapshot.roster.signed().rescue.as_ref()?;
-    Some(format!(
-        "roster version {} was approved by the hubs and the root key without the old quorum; ask the officers for the next version at once",
-        snapshot.roster.version()
-    ))
-}
-
-/// Lists the roster's own warnings.
-fn list_roster_warnings(snapshot: &MembershipSnapshot, now: UnixSeconds) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for warning in &snapshot.roster.warnings(now) {
-        // These two are reported as deadlines.
-        if !matches!(warning, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_)) {
-            warnings.push(warning.to_string());
-        }
-    }
-    warnings
-}
-
-/// Describes the updates that other hubs have missed, or why they cannot be listed.
-fn describe_missed_updates(missed: Result<&[MissedUpdates], &ServiceError>) -> Vec<String> {
-    match missed {
-        Ok(missed) => missed.iter().map(ToString::to_string).collect(),
-        Err(error) => vec![format!("cannot list the updates that hubs have missed: {}", error.message)],
     }
 }
 

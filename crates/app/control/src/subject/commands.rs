@@ -179,18 +179,25 @@ fn erase_or_rectify(
         return Ok(ExitCode::Failure);
     }
 
-    // The work is split into several requests, each of which fills its targets into this template.
-    let reason = change.reason.clone();
-    let template =
-        SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
+    let template = build_request_template(value, rest, &change.reason);
     let report = send_erase_requests(client, &template, items, &objects)?;
 
-    // An obstacle to publishing again does not stop an erasure, but it leaves a value uncorrected.
-    let has_failed = matches!(rest, RemainderAction::Replace(_)) && has_unpublishable_object(&found, &report);
-
+    let exit_code = choose_exit_code(rest, &found, &report);
     let summary = if has_work { text::render_erasure(&report) } else { "Nothing was changed.".to_owned() };
     output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
-    Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
+    Ok(exit_code)
+}
+
+/// Builds a request without targets. The work is split into several requests, each of which adds its own.
+fn build_request_template(value: String, rest: &RemainderAction, reason: &str) -> SubjectEraseRequest {
+    let reason = reason.to_owned();
+    SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() }
+}
+
+/// Only a correction can fail: an obstacle to publishing again does not stop an erasure.
+fn choose_exit_code(rest: &RemainderAction, found: &SubjectSearchResults, report: &ErasureReport) -> ExitCode {
+    let is_correction = matches!(rest, RemainderAction::Replace(_));
+    if is_correction && has_unpublishable_object(found, report) { ExitCode::Failure } else { ExitCode::Ok }
 }
 
 /// Prints what was found and what will be done with it; to standard error if the output is JSON.

@@ -328,7 +328,7 @@ impl WithdrawalService {
 
         let mut hubs = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
-            // A hub that was no recipient may still have relayed an encrypted copy (view). Skip it if it may
+            // A hub that was not a recipient may still have relayed an encrypted copy (view). Skip it if it may
             // receive nothing, or if all copies went directly to others.
             let is_recipient = withdrawal.was_given_to(&hub.id);
             let may_hold_copy = is_recipient || snapshot.may_receive(&hub.id);

@@ -111,18 +111,23 @@ fn render_receipts(own: &OwnWithdrawal) -> String {
     let non_recipient_role = if own.recipients_incomplete { "unknown" } else { "relay" };
     for hub in &own.hubs {
         let role = if hub.recipient { "recipient" } else { non_recipient_role };
-        let explanation = if let Some(reason) = hub.undelivered {
-            reason.advice().to_owned()
-        } else if !hub.connected
-            && let Some(reported_at) = hub.reported
-        {
-            format_copy_detail(&hub.copy) + &format!("; unreachable, last heard {}", format_utc_time(reported_at))
-        } else {
-            format_copy_detail(&hub.copy)
-        };
+        let explanation = describe_receipt(hub);
         table.add_row([&format!("{} {}", hub.country, hub.domain), role, receipt_state_name(hub), &explanation]);
     }
     table.render()
+}
+
+/// Says why a hub was not told of the withdrawal, or else what it last reported about its copy.
+fn describe_receipt(hub: &HubReceipt) -> String {
+    if let Some(reason) = hub.undelivered {
+        return reason.advice().to_owned();
+    }
+
+    let detail = format_copy_detail(&hub.copy);
+    match hub.reported {
+        Some(at) if !hub.connected => detail + &format!("; unreachable, last heard {}", format_utc_time(at)),
+        _ => detail,
+    }
 }
 
 pub(crate) fn render_confirmed_destruction(answer: &WithdrawalsResponse) -> String {

@@ -57,7 +57,7 @@ fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
     let conditions = &arguments.conditions;
     if arguments.csv {
         // Notes go to standard error, so that standard output is valid CSV.
-        eprint!("{}{}", widened_search_notice(page), render_paging_hints(page));
+        eprint!("{}{}", describe_widened_search(page), render_paging_hints(page));
         Output { json: false }.print(page, SearchPage::to_csv);
     } else {
         output.print(page, render_page);
@@ -73,35 +73,41 @@ fn render_page(page: &SearchPage) -> String {
             .to_owned();
     }
     let rows: String = page.hits.iter().map(render_hit).collect();
-    format!("{}{}{rows}{}", widened_search_notice(page), render_heading(), render_paging_hints(page))
+    format!("{}{}{rows}{}", describe_widened_search(page), render_heading(), render_paging_hints(page))
 }
 
 /// As in `cresset list`, with a line for the author's date, and one for the match if the title does not show it.
-fn render_hit(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
+fn render_hit(hit: &ObjectSearchHit) -> String {
+    let observed = hit.object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
+    let first_line = render_hit_columns(hit);
+    format!("{first_line}  reported {}{observed}\n{}", hit.object.format_reported_day(), render_snippet_line(hit))
+}
+
+/// Renders a hit in the columns of `cresset list`.
+fn render_hit_columns(ObjectSearchHit { object, .. }: &ObjectSearchHit) -> String {
     let title = match (object.title.as_str(), object.format.as_str()) {
         ("", format) => format!("({format}, no title)"),
         (title, "misp") => title.to_owned(),
         (title, format) => format!("{title} ({format})"),
     };
-    let from = object.country.as_deref().unwrap_or("-");
+    let title = title_with_exercise_marker(&title, object.exercise);
+
+    let country = object.country.as_deref().unwrap_or("-");
+    let (from, title) = mark_imported_cells(country, object.imported_from.as_deref(), &title);
     let tlp = object.tlp.label().trim_start_matches("TLP:");
-    let place = snippet
-        .as_ref()
-        .filter(|snippet| snippet.field != PassageKind::Title.name() && snippet.format_line() != object.title);
-    let place = place.map(|snippet| {
-        format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.format_line()))
-    });
-    let (from, title) = mark_imported_cells(
-        from,
-        object.imported_from.as_deref(),
-        &title_with_exercise_marker(&title, object.exercise),
-    );
-    let observed = object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
-    let first_line = align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title]);
-    format!("{first_line}  reported {}{observed}\n{}", object.format_reported_day(), place.unwrap_or_default())
+    align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title])
 }
 
-fn widened_search_notice(page: &SearchPage) -> &'static str {
+/// Renders the text that matched. Empty if the title already shows it.
+fn render_snippet_line(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
+    let Some(snippet) = snippet else { return String::new() };
+    if snippet.field == PassageKind::Title.name() || snippet.format_line() == object.title {
+        return String::new();
+    }
+    format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.format_line()))
+}
+
+fn describe_widened_search(page: &SearchPage) -> &'static str {
     if page.as_prefixes {
         "No object contains these exact words. These objects contain words that start with them, or names that end in them.\n\n"
     } else if page.only_catalogues {
