@@ -161,7 +161,7 @@ impl AttachmentScenario<'_> {
 
         self.recording.verify_and_delete_copy(&out)?;
         hub.run(&["attachment", "drop", &self.id], &[0])?;
-        check_no_file(&hub.site.data_directory(), &self.id)
+        check_attachment_file_is_absent(&hub.site.data_directory(), &self.id)
     }
 
     /// Checks that plain curl can resume an interrupted download of a large file from the hub's HTTPS API. Fetches
@@ -173,30 +173,27 @@ impl AttachmentScenario<'_> {
         }
 
         let hub = self.network.hub(RECEIVER);
-        let out = self.download_path();
         let client = Client::create_account(&hub, "analyst", "--kind person")?;
-
-        // Run curl as that account, saving to `out`. `-w` makes it print the HTTP status and the bytes received.
-        let curl = |options: &[&str]| {
-            let mut command = Command::new("curl");
-            command.args(["-fsS", "--noproxy", "*", "-w", "%{http_code} %{size_download}", "--cacert"]);
-            command
-                .arg(hub.site.api_certificate_path())
-                .args(["-H", &format!("Authorization: {}", client.key)])
-                .args(options);
-            command.arg("-o").arg(&out).arg(format!("{}/attachments/{}/content", client.url, self.id));
-            anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
-        };
 
         // A range request stands in for a download that broke off.
         let first = self.recording.bytes / 3;
-        curl(&["--range", &format!("0-{}", first - 1)])?;
+        self.download_with_curl(&client, &["--range", &format!("0-{}", first - 1)])?;
 
         // `-C -` continues at the end of the file. The hub must answer 206 (Partial Content) with only the missing
         // bytes.
-        let rest = curl(&["-C", "-"])?;
+        let rest = self.download_with_curl(&client, &["-C", "-"])?;
         ensure!(rest == format!("206 {}", self.recording.bytes - first), "curl got status and bytes {rest}");
-        self.recording.verify_and_delete_copy(&out)
+        self.recording.verify_and_delete_copy(&self.download_path())
+    }
+
+    /// Downloads the recording from the receiver as `client`. Returns the HTTP status and the number of bytes received.
+    fn download_with_curl(&self, client: &Client, options: &[&str]) -> Result<String> {
+        let mut command = Command::new("curl");
+        command.args(["-fsS", "--noproxy", "*", "-w", "%{http_code} %{size_download}", "--cacert"]);
+        command.arg(self.network.hub(RECEIVER).site.api_certificate_path());
+        command.args(["-H", &format!("Authorization: {}", client.key)]).args(options);
+        command.arg("-o").arg(self.download_path()).arg(format!("{}/attachments/{}/content", client.url, self.id));
+        Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
     }
 
     fn check_secrecy(&mut self) -> Result<()> {
@@ -204,7 +201,7 @@ impl AttachmentScenario<'_> {
         let outsider = self.network.hub(OUTSIDER);
         ensure!(find_list_entry(outsider, &self.id)?.is_none(), "it lists the attachment");
         outsider.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
-        check_no_file(&outsider.site.data_directory(), &self.id)?;
+        check_attachment_file_is_absent(&outsider.site.data_directory(), &self.id)?;
 
         ensure!(
             !find_files_with_canary(&self.recording.path)?.is_empty(),
@@ -231,7 +228,10 @@ impl AttachmentScenario<'_> {
 
     fn check_withdrawal_deletes_content(&mut self) -> Result<()> {
         [ORIGIN, RECEIVER].into_iter().try_for_each(|n| self.network.hub(n).backup(&self.backup_path(n)))?;
-        ensure!(check_no_file(&self.backup_path(ORIGIN), &self.id).is_err(), "the origin's backup lacks the content");
+        ensure!(
+            check_attachment_file_is_absent(&self.backup_path(ORIGIN), &self.id).is_err(),
+            "the origin's backup lacks the content"
+        );
         withdraw(self.network.hub(ORIGIN), &self.id, "personal-data", "the crew can be heard")?;
 
         for n in [ORIGIN, RECEIVER] {
@@ -239,7 +239,9 @@ impl AttachmentScenario<'_> {
             let hub = self.network.hub(n);
             hub.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
             for directory in [hub.site.data_directory(), self.backup_path(n)] {
-                poll_until_some("the file to be deleted", DEADLINE, || check_no_file(&directory, &self.id).map(Some))?;
+                poll_until_some("the file to be deleted", DEADLINE, || {
+                    check_attachment_file_is_absent(&directory, &self.id).map(Some)
+                })?;
             }
         }
         Ok(())
@@ -308,7 +310,7 @@ impl AttachmentScenario<'_> {
         )?;
         ensure!(!get.status.success() && !self.download_path().exists(), "the restored hub serves the content");
         self.story.print_text(&String::from_utf8_lossy(&get.stderr));
-        check_no_file(&hub.site.data_directory(), &self.id)
+        check_attachment_file_is_absent(&hub.site.data_directory(), &self.id)
     }
 
     fn download_path(&self) -> PathBuf {
@@ -321,7 +323,7 @@ impl AttachmentScenario<'_> {
 }
 
 /// Fails if a data or backup directory has a file of the attachment.
-fn check_no_file(directory: &Path, id: &str) -> Result<()> {
+fn check_attachment_file_is_absent(directory: &Path, id: &str) -> Result<()> {
     for entry in std::fs::read_dir(directory.join("attachments")).into_iter().flatten() {
         let path = entry?.path();
         ensure!(path.file_stem() != Some(OsStr::new(id)), "`{}` exists", path.display());

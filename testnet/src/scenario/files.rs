@@ -64,13 +64,7 @@ fn check_audit_shows_overrides(
 
 fn check_feed_folder(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let folder = directory.join("feed");
-    fs::create_dir(&folder)?;
-    let [(first, plain), (second, windows)] = ["plain", "windows"].map(fixture::small);
-    let windows = format!("\u{feff}{windows:#}").replace('\n', "\r\n");
-    fs::write(folder.join("a.json"), plain.to_string())?;
-    fs::write(folder.join("b.json"), windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())?;
-    fs::write(folder.join("manifest.json"), json!({ &first: { "info": "plain" } }).to_string())?;
-    fs::write(folder.join("hashes.csv"), "")?;
+    let [first, second] = write_feed_folder(&folder)?;
 
     // The CLI detects the syntax error; only the hub detects the classification mark.
     let classified = json!({ "info": "x", "Tag": [{ "name": "osint" }], "comment": "RESTREINT UE/EU RESTRICTED" });
@@ -84,6 +78,19 @@ fn check_feed_folder(network: &mut Network<'_>, directory: &Path) -> Result<()> 
     fs::remove_file(folder.join("c.json"))?;
     publish_expecting_exit_code(network.hub(PUBLISHER), &folder, "", 0)?;
     [first, second].iter().try_for_each(|uuid| wait_for_event(network, uuid))
+}
+
+/// Creates a MISP feed with one event in UTF-8 and one in UTF-16, as Windows saves it. Returns their UUIDs.
+fn write_feed_folder(folder: &Path) -> Result<[String; 2]> {
+    fs::create_dir(folder)?;
+    let [(first, plain), (second, windows)] = ["plain", "windows"].map(fixture::small);
+    let windows = format!("\u{feff}{windows:#}").replace('\n', "\r\n");
+
+    fs::write(folder.join("a.json"), plain.to_string())?;
+    fs::write(folder.join("b.json"), windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())?;
+    fs::write(folder.join("manifest.json"), json!({ &first: { "info": "plain" } }).to_string())?;
+    fs::write(folder.join("hashes.csv"), "")?;
+    Ok([first, second])
 }
 
 fn check_suggested_label(network: &mut Network<'_>, directory: &Path) -> Result<()> {

@@ -106,13 +106,13 @@ fn send_data_through_carrier(story: &StepReporter, network: &mut Network<'_>, di
 /// Checks that Austria stays offline while the proxy rejects its password, and comes online once the file has the right one.
 fn check_proxy_rules(network: &mut Network<'_>, credentials: &Path) -> Result<()> {
     let austria = network.hub(AUSTRIA).site;
-    wait_for_log(austria, "credentials rejected (407)")?;
-    wait_for_log(austria, "automatic renewal fails")?;
+    await_and_count_log_message(austria, "credentials rejected (407)")?;
+    await_and_count_log_message(austria, "automatic renewal fails")?;
     ensure!(network.hub(AUSTRIA).status()?.peers == 0, "Austria went round its proxy");
 
     std::fs::write(credentials, "hub:secret\n")?;
-    wait_for_log(austria, "access denied (403)")?;
-    wait_for_log(austria, "the issuing service works again")?;
+    await_and_count_log_message(austria, "access denied (403)")?;
+    await_and_count_log_message(austria, "the issuing service works again")?;
     network
         .wait_for(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
 }
@@ -122,7 +122,10 @@ fn check_alert_is_queued(network: &mut Network<'_>) -> Result<String> {
     let alert = send_alert(network)?;
     network.hub(LUXEMBOURG).run(&["alert", "show", &alert], &[NOT_FOUND])?;
 
-    ensure!(wait_for_log(network.hub(AUSTRIA).site, "access denied (403)")? == 1, "the log repeats a cause");
+    ensure!(
+        await_and_count_log_message(network.hub(AUSTRIA).site, "access denied (403)")? == 1,
+        "the log repeats a cause"
+    );
     wait_for_text(network, AUSTRIA, "peers", 0, "access denied (403)")?;
     wait_for_text(network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
     Ok(alert)
@@ -198,7 +201,7 @@ http_access deny all
 }
 
 /// Waits until a hub's service log has `text`, and returns how often.
-fn wait_for_log(site: &HubSite, text: &str) -> Result<usize> {
+fn await_and_count_log_message(site: &HubSite, text: &str) -> Result<usize> {
     poll_until_some(&format!("`{text}` in the log of {}", site.name), DEADLINE, || {
         let count = std::fs::read_to_string(site.log_file())?.matches(text).count();
         Ok((count > 0).then_some(count))

@@ -1,6 +1,8 @@
 //! The demo: three hubs form a consortium, share an event under TLP, survive an outage and a crash, and are audited.
 
+mod search;
 mod summary;
+mod verdicts;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,7 +16,7 @@ use crate::answers::PublishedObject;
 use crate::audit;
 use crate::crash::{self, KillPoint};
 use crate::figures;
-use crate::fixture::{self, BEACON_UUID, GREEN_VALUE, GROUP_VALUE, RED_VALUE, UPDATE_VALUE, VICTIM_VALUE};
+use crate::fixture::{self, BEACON_UUID, UPDATE_VALUE};
 use crate::founding::{self, FoundedConsortiumIds, GroupPlan};
 use crate::network::Network;
 use crate::process::Programs;
@@ -72,13 +74,13 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 fn print_conclusion(story: &StepReporter, summary: &DemoSummary, programs: &Programs, directory: &Path) {
     println!("\nSummary");
     summary.print(story);
-    println!("\nOpen the auditor's report in a browser:\n    {}", report_file(directory).display());
+    println!("\nOpen the auditor's report in a browser:\n    {}", report_path(directory).display());
     println!("\nNext: start three hubs with sample accounts and this event, and get commands to try:");
     println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
 }
 
 /// The report is written next to the network's directory, because that is removed at the end.
-fn report_file(directory: &Path) -> PathBuf {
+fn report_path(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
 }
 
@@ -197,7 +199,7 @@ impl FirstLightDemo<'_, '_> {
 
         self.print_delivery(&object, summary);
         self.check_units(&object)?;
-        self.check_search_results()
+        search::check_and_print_search_results(self.story, self.network)
     }
 
     /// Prints what Austria sent, and how long that took.
@@ -228,44 +230,6 @@ impl FirstLightDemo<'_, '_> {
             }
         }
         Ok(())
-    }
-
-    /// Searches every hub for one value of each kind, checks that only the intended hubs have it, and prints the
-    /// table.
-    fn check_search_results(&self) -> Result<()> {
-        // The flags say whether Austria, Luxembourg and Estonia must have the value.
-        let expected = [
-            ("TLP:GREEN", GREEN_VALUE, [true, true, true]),
-            ("TLP:AMBER for the group", GROUP_VALUE, [true, true, false]),
-            ("TLP:RED for Estonia", RED_VALUE, [true, false, true]),
-            ("the victim", VICTIM_VALUE, [true, false, false]),
-        ];
-
-        let mut header = vec!["cresset search".to_owned(), String::new()];
-        header.extend(self.network.hubs().map(|hub| hub.site.name.clone()));
-        header.push(String::new());
-        let mut rows = vec![header];
-
-        for (kind, value, expected_by_hub) in expected {
-            rows.push(self.check_search_row(kind, value, expected_by_hub)?);
-        }
-        self.story.print_table(&rows);
-        Ok(())
-    }
-
-    /// Checks that exactly the expected hubs find `value`, and returns its row of the table.
-    fn check_search_row(&self, kind: &str, value: &str, expected_by_hub: [bool; HUBS]) -> Result<Vec<String>> {
-        let mut row = vec![value.to_owned(), kind.to_owned()];
-        for (hub, is_expected) in self.network.hubs().zip(expected_by_hub) {
-            let is_found = hub.count_search_hits(value)? > 0;
-            if is_found != is_expected {
-                let verb = if is_expected { "misses" } else { "holds" };
-                bail!("{} {verb} `{value}` ({kind})", hub.site.name);
-            }
-            row.push(if is_found { "found" } else { "-" }.to_owned());
-        }
-        row.push(String::new());
-        Ok(row)
     }
 
     /// Publishes an update while Luxembourg is stopped, and checks that it catches up after its restart.
@@ -403,7 +367,7 @@ impl FirstLightDemo<'_, '_> {
         if untouched.code >= FAULT_MIN {
             bail!("the audit of what the hubs exported is {}:{}", untouched.verdict, untouched.format_findings());
         }
-        audit::write_report(programs, bundles, &self.founded.consortium, self.agreed_at, &report_file(self.directory))?;
+        audit::write_report(programs, bundles, &self.founded.consortium, self.agreed_at, &report_path(self.directory))?;
 
         summary.flipped_verdict = self.check_flipped_bit(programs, bundles, &untouched)?;
         Ok(())
@@ -421,30 +385,11 @@ impl FirstLightDemo<'_, '_> {
         let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         flip.undo()?;
 
-        self.print_verdicts(untouched, &flipped, &flip);
+        verdicts::print_verdicts(self.story, untouched, &flipped, &flip);
         if flipped.verdict == untouched.verdict {
             bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
         }
         Ok(flipped.verdict)
-    }
-
-    /// Prints the verdicts without and with the flipped bit, and where that bit is.
-    fn print_verdicts(
-        &self,
-        untouched: &audit::AuditRunResult,
-        flipped: &audit::AuditRunResult,
-        flip: &audit::FlippedBit,
-    ) {
-        let row = |label: &str, replay: &audit::AuditRunResult| {
-            vec![label.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
-        };
-        self.story.print_table(&[row("as exported", untouched), row("one bit flipped", flipped)]);
-        let position = flip.position;
-        let name = shorten_log_id(&flip.name);
-        self.story.print_text(&format!(
-            "The flipped bit is in Austria's bundle, in {name}, byte {position} of {}.",
-            flip.len
-        ));
     }
 
     /// Publishes a document with one object.
@@ -481,16 +426,6 @@ impl FirstLightDemo<'_, '_> {
     }
 }
 
-/// A path in a bundle with its log id cut short.
-fn shorten_log_id(path: &str) -> String {
-    let cut = |part: &str| part.chars().take(LOG_ID_SHOWN).collect::<String>() + "..";
-    let shown = path.split('/').map(|part| if part.len() == LOG_ID_LEN { cut(part) } else { part.to_owned() });
-    shown.collect::<Vec<_>>().join("/")
-}
-
-/// Hexadecimal digits of a log id, and how many are shown.
-const LOG_ID_LEN: usize = 64;
-const LOG_ID_SHOWN: usize = 8;
 /// How long an object may take to arrive.
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
 /// The lowest exit code of `cresset-audit replay` that means a verification failure.

@@ -119,25 +119,30 @@ fn start_halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Ne
 
 fn publish_at_hub_and_twin(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let twin = network.hubs().count() - 1;
-    for n in [AUSTRIA, twin] {
-        let (uuid, file) = fixture::write_small(directory, &format!("event-of-{n}"))?;
-        let austria = network.hub(n);
-        austria.publish(&file, &["--lane", "urgent"])?;
-        let half: Vec<usize> =
-            honest_hubs(network).filter(|m| network.hub(*m).site.network == austria.site.network).collect();
-        for m in half {
-            network.wait_for(m, "the event of its half", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
-        }
-    }
+    publish_in_own_half(network, AUSTRIA, directory)?;
+    publish_in_own_half(network, twin, directory)?;
 
     let [north, south] = [LUXEMBOURG, LUXEMBOURG + 2].map(|n| network.hub(n).fetch_log_size_and_root("AT"));
-    let north = north?;
-    let south = south?;
-    ensure!(north.1 != south.1, "both halves hold the same log");
+    let (north_size, north_root) = north?;
+    let (south_size, south_root) = south?;
+    ensure!(north_root != south_root, "both halves hold the same log");
     story.print_text(&format!(
-        "The north holds {} leaves of Austria's log, the south {}: two histories.",
-        north.0, south.0
+        "The north holds {north_size} leaves of Austria's log, the south {south_size}: two histories."
     ));
+    Ok(())
+}
+
+/// Publishes an event at hub `n`, and waits until the honest hubs in its half of the network have it.
+fn publish_in_own_half(network: &mut Network<'_>, n: usize, directory: &Path) -> Result<()> {
+    let (uuid, file) = fixture::write_small(directory, &format!("event-of-{n}"))?;
+    let publisher = network.hub(n);
+    publisher.publish(&file, &["--lane", "urgent"])?;
+
+    for peer in honest_hub_indices(network) {
+        if network.hub(peer).site.network == publisher.site.network {
+            network.wait_for(peer, "the event of its half", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
+        }
+    }
     Ok(())
 }
 
@@ -162,7 +167,7 @@ fn connect_halves(
         "{:.1} s after the first session (target: {EVIDENCE_TARGET_S} s), each of {} honest hubs has the proof, and has frozen \
          the log at {leaves} leaves.",
         slowest.as_secs_f64(),
-        honest_hubs(network).count(),
+        honest_hub_indices(network).count(),
     ));
     Ok(evidence)
 }
@@ -179,7 +184,7 @@ fn measure_slowest_proof(topology: &Topology, network: &Network<'_>, restarted: 
     // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
     let connected_at = find_log_time(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
     let mut slowest = Duration::ZERO;
-    for n in honest_hubs(network) {
+    for n in honest_hub_indices(network) {
         let proven_at = find_log_time(&topology.hubs[n], &["signed two histories"], restarted)?;
         slowest = slowest.max(Duration::try_from(proven_at.duration_since(connected_at)).unwrap_or_default());
     }
@@ -189,7 +194,7 @@ fn measure_slowest_proof(topology: &Topology, network: &Network<'_>, restarted: 
 /// Waits until every honest hub has proof of the fork, and fails unless all have the same.
 fn wait_for_same_evidence(network: &mut Network<'_>) -> Result<Option<Vec<EvidenceItem>>> {
     let mut common: Option<Vec<EvidenceItem>> = None;
-    for n in honest_hubs(network) {
+    for n in honest_hub_indices(network) {
         let evidence = network.wait_for(n, "the proof", MEET_DEADLINE, |hub| {
             let mut evidence = hub.fetch_fork_evidence()?;
             evidence.retain(|item| item.common.is_some());
@@ -211,7 +216,7 @@ fn verify_evidence(
     network: &Network<'_>,
     founded: &FoundedConsortiumIds,
 ) -> Result<()> {
-    for n in honest_hubs(network) {
+    for n in honest_hub_indices(network) {
         let hub = network.hub(n);
         let files = hub.site.directory.join("evidence");
         run_program(hub.command(&["evidence", "--write"]).arg(&files), &[0])?;
@@ -234,7 +239,7 @@ fn check_only_forked_log_is_frozen(
 ) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "event-after-the-fork")?;
     network.hub(LUXEMBOURG).publish(&file, &["--lane", "urgent"])?;
-    for n in honest_hubs(network).collect::<Vec<_>>() {
+    for n in honest_hub_indices(network).collect::<Vec<_>>() {
         network.wait_for(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
     }
 
@@ -255,7 +260,7 @@ fn rejoin_with_next_generation(
     network: &mut Network<'_>,
     founded: &FoundedConsortiumIds,
 ) -> Result<()> {
-    let honest: Vec<usize> = honest_hubs(network).collect();
+    let honest: Vec<usize> = honest_hub_indices(network).collect();
     network.stop(network.hubs().count() - 1)?;
     let recovery = fork_recovery::start_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
 
@@ -274,6 +279,6 @@ fn rejoin_with_next_generation(
 }
 
 /// Everybody but the two Austrias.
-fn honest_hubs(network: &Network<'_>) -> impl Iterator<Item = usize> + use<> {
+fn honest_hub_indices(network: &Network<'_>) -> impl Iterator<Item = usize> + use<> {
     1..network.hubs().count() - 1
 }

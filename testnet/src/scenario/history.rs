@@ -185,7 +185,7 @@ fn restore_origin(consortium: &mut Consortium<'_>, backup: &Path) -> Result<()> 
     })
 }
 
-/// The name, label and publish options of each event that not both new hubs may get.
+/// The name, label and publish options of each event that at least one new hub must not get.
 const SPECIAL_EVENTS: [(&str, &str, &[&str]); 8] = [
     ("everybody", "green", &[]),
     ("group-only", "green", &["--group=demo", "--only"]),

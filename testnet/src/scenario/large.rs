@@ -195,13 +195,20 @@ fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], 
         [0; HUBS]
     };
 
-    let peak = |(n, code)| Some(figures::peak_mib(network.pid(n)?)?.saturating_sub(code));
-    let peaks: Option<Vec<u64>> = uncounted.into_iter().enumerate().map(peak).collect();
-    let peaks = peaks.context("cannot read the hub's memory usage")?;
-
+    let peaks = read_peak_memory(network, uncounted)?;
     let summaries: Vec<String> =
         network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
     story.print_text(&format!("Most resident memory since the start: {}.", summaries.join(", ")));
     ensure!(peaks.iter().all(|peak| *peak < RESIDENT_MIB_MAX), "a hub needed {RESIDENT_MIB_MAX} MiB or more");
     Ok(())
+}
+
+/// Each hub's peak resident memory in MiB, less its entry in `uncounted_mib`.
+fn read_peak_memory(network: &Network<'_>, uncounted_mib: [u64; HUBS]) -> Result<Vec<u64>> {
+    let mut peaks = Vec::new();
+    for (n, uncounted) in uncounted_mib.into_iter().enumerate() {
+        let peak = network.pid(n).and_then(figures::peak_mib).context("cannot read the hub's memory usage")?;
+        peaks.push(peak.saturating_sub(uncounted));
+    }
+    Ok(peaks)
 }

@@ -202,13 +202,7 @@ impl<'a> RenewalScenario<'a> {
             network.wait_until_connected()?;
         }
 
-        for (n, known) in known.iter().enumerate() {
-            ensure!(
-                count_in_log(&network.hub(n), NEW_CERTIFICATE)? == *known,
-                "a certificate was issued while the issuing service was stopped"
-            );
-        }
-
+        check_no_new_certificates(network, &known)?;
         self.start_issuing_service()?;
         (0..HUBS).try_for_each(|n| wait_for_log_count(network, n, NEW_CERTIFICATE, known[n] + 1))?;
         wait_for_more_objects(clients)
@@ -226,6 +220,15 @@ impl<'a> RenewalScenario<'a> {
         self.check_ca_outage(network, clock, &clients)?;
         check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
     }
+}
+
+/// Checks that each hub has still logged only its `known` number of new certificates.
+fn check_no_new_certificates(network: &Network<'_>, known: &[usize]) -> Result<()> {
+    for (hub, known) in network.hubs().zip(known) {
+        let count = count_in_log(&hub, NEW_CERTIFICATE)?;
+        ensure!(count == *known, "a certificate was issued while the issuing service was stopped");
+    }
+    Ok(())
 }
 
 fn configure_issuing_service_address(site: &HubSite, port: u16) -> Result<()> {

@@ -294,25 +294,30 @@ fn count_traffic(network: &Network<'_>, servers: &MockMispServers) -> Result<Rin
 
 /// Waits until several rounds of every hub change nothing.
 fn wait_until_idle(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
-    let rounds = || {
-        let count_polls = |misp: &std::sync::Arc<MockMispServer>| {
-            misp.calls().get(&("hub", UNCHANGED.to_owned())).copied().unwrap_or_default()
-        };
-        servers.all.iter().map(count_polls).collect::<Vec<_>>()
-    };
-
     poll_until_some("a time without changes", ARRIVAL_DEADLINE, || {
         let before = count_traffic(network, servers)?;
-        let began = rounds();
-        poll_until_some("more rounds", ARRIVAL_DEADLINE, || {
-            Ok(rounds().iter().zip(&began).all(|(now, then)| *now >= then + QUIET_ROUNDS).then_some(()))
-        })?;
+        wait_for_idle_polls(servers)?;
         let after = count_traffic(network, servers)?;
         if after != before {
             bail!("the network is not idle: {before:?} became {after:?}");
         }
         Ok(Some(()))
     })
+}
+
+/// Waits until each hub has polled its server [`QUIET_ROUNDS`] more times and found no change.
+fn wait_for_idle_polls(servers: &MockMispServers) -> Result<()> {
+    let before = count_idle_polls(servers);
+    poll_until_some("more rounds", ARRIVAL_DEADLINE, || {
+        let counts = count_idle_polls(servers);
+        Ok(counts.iter().zip(&before).all(|(now, then)| *now >= then + QUIET_ROUNDS).then_some(()))
+    })
+}
+
+/// For each server, how often its hub has polled it and found no change.
+fn count_idle_polls(servers: &MockMispServers) -> Vec<usize> {
+    let idle_poll = ("hub", UNCHANGED.to_owned());
+    servers.all.iter().map(|misp| misp.calls().get(&idle_poll).copied().unwrap_or_default()).collect()
 }
 
 /// Waits until the network is idle, then checks the event counts.

@@ -146,6 +146,18 @@ fn wait_for_later_objects(clients: &Clients) -> Result<()> {
     })
 }
 
+/// Compiles the module that injects the failures in `directory`, and returns the library's path.
+fn compile_shim(directory: &Path) -> Result<PathBuf> {
+    let source = directory.join("failing_token.c");
+    let library = directory.join("failing_token.so");
+    std::fs::write(&source, SHIM)?;
+
+    let mut compiler = Command::new("cc");
+    compiler.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
+    run_program(&mut compiler, &[0]).context("cannot build the failing token\nhint: a C compiler is needed")?;
+    Ok(library)
+}
+
 /// The file through which the shim is told what to do.
 struct FailingToken {
     fault_file: PathBuf,
@@ -158,12 +170,7 @@ impl FailingToken {
         let directory = site.directory.join("failing-token");
         std::fs::create_dir(&directory)?;
 
-        let source = directory.join("failing_token.c");
-        let library = directory.join("failing_token.so");
-        std::fs::write(&source, SHIM)?;
-        let mut compiler = Command::new("cc");
-        compiler.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
-        run_program(&mut compiler, &[0]).context("cannot build the failing token\nhint: a C compiler is needed")?;
+        let library = compile_shim(&directory)?;
         symlink(module, directory.join("module.so"))?;
 
         let config = std::fs::read_to_string(site.config_file())?;

@@ -92,11 +92,12 @@ fn check_no_loop(
     uuids: &[String],
     withdrawing_side: Option<&str>,
 ) -> Result<()> {
-    let last_files =
-        poll_until_some("all links to be done", DEADLINE, || check_links(sides, withdrawing_side).map(Some))?;
+    let last_files = poll_until_some("all links to be done", DEADLINE, || {
+        check_links_and_list_last_files(sides, withdrawing_side).map(Some)
+    })?;
     // An object that loops would make a bridge write another file in this time.
     std::thread::sleep(SILENCE);
-    ensure!(check_links(sides, withdrawing_side)? == last_files, "the bridges go on writing files");
+    ensure!(check_links_and_list_last_files(sides, withdrawing_side)? == last_files, "the bridges go on writing files");
 
     for hub in sides.iter().flat_map(|side| side.network.hubs()) {
         check_one_copy_of_each(hub, uuids)?;
@@ -128,7 +129,7 @@ fn check_one_copy_of_each(hub: Hub<'_>, uuids: &[String]) -> Result<()> {
 }
 
 /// Checks that each link has carried one object, and a withdrawal only from `withdrawing_side`. Returns each link's last file.
-fn check_links(sides: &[Consortium<'_>], withdrawing_side: Option<&str>) -> Result<Vec<Value>> {
+fn check_links_and_list_last_files(sides: &[Consortium<'_>], withdrawing_side: Option<&str>) -> Result<Vec<Value>> {
     let mut last_files = Vec::new();
     for (from, to) in list_links(sides) {
         let sent = consortium::outgoing_status(from.hub(BRIDGE), to.name)?;

@@ -326,14 +326,9 @@ fn set_wire_version(
     consortium: &str,
     version: &Value,
 ) -> Result<()> {
-    let roster = if office.roster_path(2).exists() { 3 } else { 2 };
-    let body = office.topology.root.join(format!("roster-{roster}.body.cbor"));
-    let mut next = office.programs.command("cresset-pki");
-    next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
-    run_program(office.add_roster_arguments(&mut next, roster - 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, roster, consortium)?;
+    let roster = sign_roster_with_wire_version(office, consortium, version)?;
+    network.hub(0).import_roster(&roster)?;
 
-    network.hub(0).import_roster(&office.roster_path(roster))?;
     for n in 0..HUBS {
         network.wait_for(n, "the new wire version", DEADLINE, |hub| {
             Ok((fetch_wire_versions(hub)?["in_force"] == *version).then_some(()))
@@ -341,6 +336,19 @@ fn set_wire_version(
     }
     network.wait_until_connected()?;
     Ok(())
+}
+
+/// Has the officers sign the next roster, which sets the wire `version`. Returns its file.
+fn sign_roster_with_wire_version(office: &TestPkiAdmin<'_>, consortium: &str, version: &Value) -> Result<PathBuf> {
+    // The scenario changes the roster at most twice.
+    let roster = if office.roster_path(2).exists() { 3 } else { 2 };
+    let body = office.topology.root.join(format!("roster-{roster}.body.cbor"));
+
+    let mut next = office.programs.command("cresset-pki");
+    next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
+    run_program(office.add_roster_arguments(&mut next, roster - 1, consortium), &[0])?;
+    office.sign_and_assemble(&body, roster, consortium)?;
+    Ok(office.roster_path(roster))
 }
 
 fn raise_wire_version(

@@ -211,12 +211,7 @@ impl WithdrawalScenario<'_> {
 
     /// Prints and checks the auditor's answers on the event's destruction and its recipients.
     fn check_audit_queries(&self, programs: &Programs, bundles: &[PathBuf]) -> Result<()> {
-        let ask_and_print = |question: &[&str]| {
-            let answer = audit::run_query(programs, bundles, &self.consortium, question)?;
-            println!("    $ cresset-audit {} BUNDLES", question.join(" "));
-            answer.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
-            anyhow::Ok(answer)
-        };
+        let ask_and_print = |question: &[&str]| self.run_and_print_audit_query(programs, bundles, question);
 
         let journey = ask_and_print(&["journey", &self.uuid])?;
         ensure!(
@@ -231,6 +226,14 @@ impl WithdrawalScenario<'_> {
             "TLP:RED reached a hub that was not named"
         );
         Ok(())
+    }
+
+    /// Asks `cresset-audit` a question, prints the command and its answer, and returns the answer.
+    fn run_and_print_audit_query(&self, programs: &Programs, bundles: &[PathBuf], question: &[&str]) -> Result<String> {
+        let answer = audit::run_query(programs, bundles, &self.consortium, question)?;
+        println!("    $ cresset-audit {} BUNDLES", question.join(" "));
+        answer.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
+        Ok(answer)
     }
 
     fn check_canary_is_gone(&self, n: usize) -> Result<()> {

@@ -130,14 +130,18 @@ fn check_file(
     };
 
     // Hubs serve only an object's newest version, so a file that another one has replaced cannot be compared.
-    let is_later_version =
-        |other: &Object| other.uuid == object.uuid && other.version > object.version && other.refused.is_none();
-    if report.objects.iter().any(is_later_version) {
+    if has_later_version(report, object) {
         return Ok(REPLACED);
     }
 
     // Compare the other hub's copy with the original file.
     runtime.block_on(check_copy(network, format, &file.path, object))
+}
+
+/// Whether the hub has accepted a later version of `object`.
+fn has_later_version(report: &Report, object: &Object) -> bool {
+    let mut accepted = report.objects.iter().filter(|other| other.refused.is_none());
+    accepted.any(|other| other.uuid == object.uuid && other.version > object.version)
 }
 
 fn find_known_reason(reasons: &[(&str, &'static str)], message: &str) -> Result<&'static str> {
@@ -147,26 +151,36 @@ fn find_known_reason(reasons: &[(&str, &'static str)], message: &str) -> Result<
 
 /// Compares a file with the other hub's copy. If units are held, the publisher's copy must be equal, and the other hub have the rest.
 async fn check_copy(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
-    let held_units = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.rule != "container-held");
-    let reasons = held_units.map(|held| find_known_reason(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
-    let outcome = reasons.first().copied().unwrap_or(EQUAL);
+    let outcome = find_first_hold_reason(object)?.unwrap_or(EQUAL);
     if object.released_unit_count() == 0 {
         ensure!(outcome != EQUAL, "nothing of it is released");
         return Ok(outcome);
     }
 
-    let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
-    let mut copy: Value = ControlConnection::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
+    let mut copy = fetch_copy(network, RECIPIENT, object).await?;
     ensure!(
         copy["units"].as_array().map(Vec::len) == Some(object.released_unit_count()),
         "its units are not those released"
     );
     if outcome != EQUAL {
-        copy = ControlConnection::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
+        copy = fetch_copy(network, PUBLISHER, object).await?;
     }
 
     ensure!(matches_file(format, &copy["native"], path)?, "it comes out changed");
     Ok(outcome)
+}
+
+/// Why the first held unit of `object` is held, if any is. Fails if any unit is held for a reason that is not listed.
+fn find_first_hold_reason(object: &Object) -> Result<Option<&'static str>> {
+    let held_units = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.rule != "container-held");
+    let reasons = held_units.map(|held| find_known_reason(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
+    Ok(reasons.first().copied())
+}
+
+/// Fetches a hub's copy of `object`, waiting up to a minute for that version.
+async fn fetch_copy(network: &Network<'_>, hub: usize, object: &Object) -> Result<Value> {
+    let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
+    ControlConnection::connect(network.hub(hub).site).await?.get(&target).await
 }
 
 /// Whether a hub's copy of a document has the same content as the file at `path`.

@@ -79,28 +79,38 @@ impl MatchingScenario<'_> {
         let object =
             matching::publish_matchable(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
 
-        // Each holder publishes every `stride`th test value, in its own spelling, so that their sets partly
-        // overlap.
+        // Each holder has its own spelling, and their sets partly overlap.
         for (variant, (holder, stride)) in HOLDERS.into_iter().enumerate() {
-            let hub = self.hubs.hub(holder);
-            let values =
-                Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spelling_variant(variant)));
-            matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
-
-            // The restart loads the new configuration. Austria, which will ask, then fetches the offer.
-            self.hubs.restart_hub(holder)?;
-            let offered = matching::refresh_offer(&mut self.hubs.network, holder, AUSTRIA)?;
-            let name = &hub.site.name;
-            let count = values.len();
-            self.story
-                .print_text(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
+            self.publish_and_offer_indicators(holder, stride, variant)?;
         }
+        self.check_query_needs_role()?;
+        Ok(object)
+    }
 
-        // France lacks the role, and the error must say so.
+    /// Has `holder` publish every `stride`th indicator in the spelling `variant`, and offer them for matching.
+    fn publish_and_offer_indicators(&mut self, holder: usize, stride: usize, variant: usize) -> Result<()> {
+        let hub = self.hubs.hub(holder);
+        let values =
+            Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spelling_variant(variant)));
+        matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
+
+        // The restart loads the new configuration. Austria, which will ask, then fetches the offer.
+        self.hubs.restart_hub(holder)?;
+        let offered = matching::refresh_offer(&mut self.hubs.network, holder, AUSTRIA)?;
+
+        let name = &hub.site.name;
+        let count = values.len();
+        self.story
+            .print_text(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
+        Ok(())
+    }
+
+    /// Checks that France, which lacks the role, cannot ask, and is told why.
+    fn check_query_needs_role(&self) -> Result<()> {
         let refused = self.hubs.hub(FRANCE).command(&["match", "ask", HELD]).output()?;
         let stderr = String::from_utf8_lossy(&refused.stderr);
         ensure!(!refused.status.success() && stderr.contains("roster role"), "France can ask: {stderr}");
-        Ok(object)
+        Ok(())
     }
 
     /// Queries all indicators from Austria, and checks that each matches at exactly the hubs that hold it.
@@ -175,7 +185,7 @@ impl MatchingScenario<'_> {
 
     /// The positive control: both searches must find the values on the asker's side. Returns one that no hub holds.
     fn check_searches_work<'q>(&self, query: &'q Query, needles: &Path) -> Result<&'q str> {
-        let files = find_files_with_any(needles, &self.directory.join("asked.txt"))?;
+        let files = find_files_containing_needles(needles, &self.directory.join("asked.txt"))?;
         ensure!(!files.is_empty(), "the search finds nothing at all");
 
         let unheld = query.values.iter().find(|value| value.hubs.is_empty()).context("every value is held")?;
@@ -194,7 +204,7 @@ impl MatchingScenario<'_> {
         let known = self.directory.join(format!("known-{}.txt", hub.site.country));
         std::fs::write(&known, stored.to_string() + &hub.run_text(&["match", "list"])?)?;
         ensure!(
-            find_files_with_any(needles, &known)?.is_empty(),
+            find_files_containing_needles(needles, &known)?.is_empty(),
             "{name} can read an asked value: {}",
             known.display()
         );
@@ -293,12 +303,7 @@ impl MatchingScenario<'_> {
     }
 
     fn check_quota_survives_crash(&mut self) -> Result<()> {
-        // Quotas begin anew at midnight.
-        const MARGIN: Duration = Duration::from_secs(120);
-        poll_until_some("the next day", 2 * MARGIN, || {
-            let now = jiff::Timestamp::now().as_second().unsigned_abs();
-            Ok((86_400 - now % 86_400 > MARGIN.as_secs()).then_some(()))
-        })?;
+        wait_if_midnight_is_near()?;
 
         let value = self.indicators[0].plain.clone();
         let question = [value.as_str(), "--to=LU", WAIT];
@@ -333,6 +338,15 @@ impl MatchingScenario<'_> {
     }
 }
 
+/// Waits for the next day if this one is about to end, because quotas begin anew at midnight.
+fn wait_if_midnight_is_near() -> Result<()> {
+    const MARGIN: Duration = Duration::from_secs(120);
+    poll_until_some("the next day", 2 * MARGIN, || {
+        let now = jiff::Timestamp::now().as_second().unsigned_abs();
+        Ok((86_400 - now % 86_400 > MARGIN.as_secs()).then_some(()))
+    })
+}
+
 /// Checks that the auditor's list has `query` for both holders, and the later queries, answers and refusals.
 fn check_listed_messages(listed: &str, query: &Query) -> Result<()> {
     let queries = audit::extract_rows(listed, &["message", "asker", "holder", "size", "object"])?;
@@ -350,14 +364,14 @@ fn check_listed_messages(listed: &str, query: &Query) -> Result<()> {
 /// Checks that a hub has none of `needles` in its files, and does not know the value `unheld`.
 fn check_nothing_is_stored(hub: Hub<'_>, needles: &Path, unheld: &str) -> Result<()> {
     let name = &hub.site.name;
-    let files = find_files_with_any(needles, &hub.site.directory)?;
+    let files = find_files_containing_needles(needles, &hub.site.directory)?;
     ensure!(files.is_empty(), "{name} has an asked value in {files}");
     ensure!(count_occurrences(hub, unheld)? == 0, "`subject find` finds an asked value at {name}");
     Ok(())
 }
 
 /// Lists the files under `path` that contain a line of the file `needles`.
-fn find_files_with_any(needles: &Path, path: &Path) -> Result<String> {
+fn find_files_containing_needles(needles: &Path, path: &Path) -> Result<String> {
     let mut grep = Command::new("grep");
     // A running hub replaces files, which grep reports with 2.
     let output = run_program(grep.env("LC_ALL", "C").args(["-rlsFf"]).arg(needles).arg(path), &[0, 1, 2])?;

@@ -68,14 +68,10 @@ pub(super) fn add_reader_account(hub: &Hub<'_>, name: &str, options: &str, sees:
     let added = add_account(hub, name, options)?;
 
     let sees_secret = sees.contains(&"strict");
-    let mut hidden: Vec<String> =
-        fixture::LAYERS.iter().filter(|layer| !sees.contains(layer)).map(|layer| fixture::layer_value(layer)).collect();
-    if !sees_secret {
-        hidden.push(fixture::SECRET_TITLE.to_owned());
-    }
-
+    let hidden = list_hidden_texts(sees, sees_secret);
     let mut values: Vec<String> = sees.iter().map(|layer| fixture::layer_value(layer)).collect();
     values.sort();
+
     Ok(json!({
         "name": name,
         "key": added.key,
@@ -85,6 +81,16 @@ pub(super) fn add_reader_account(hub: &Hub<'_>, name: &str, options: &str, sees:
         "sees_secret": sees_secret,
         "events": SMALL_EVENTS + 1 + usize::from(sees_secret),
     }))
+}
+
+/// The texts that must not reach an account that `sees` only these layers.
+fn list_hidden_texts(sees: &[&str], sees_secret: bool) -> Vec<String> {
+    let hidden_layers = fixture::LAYERS.iter().filter(|layer| !sees.contains(layer));
+    let mut hidden: Vec<String> = hidden_layers.map(|layer| fixture::layer_value(layer)).collect();
+    if !sees_secret {
+        hidden.push(fixture::SECRET_TITLE.to_owned());
+    }
+    hidden
 }
 
 pub(super) fn add_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<TestAccountCredentials> {

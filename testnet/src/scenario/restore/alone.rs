@@ -26,24 +26,28 @@ pub(super) fn run_lone_hub_crashes(
     story.run_step("A hub that is alone crashes", || {
         let mut network = Network::start_connected(programs, topology)?;
 
-        let hub = network.hub(0);
         for _ in 0..rounds {
-            // Note the entries (leaves) of its log, then crash and restart it. The only hub has the index 0.
-            let before = hub.leaves(&hub.site.country)?;
-            network.kill(0)?;
-            network.start_stopped_hub(0)?;
-
-            // Nothing is published, but the hub's periodic heartbeat adds an entry. Wait until a new one is signed.
-            network.wait_for(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
-                let signed = hub.status()?.signed_size;
-                Ok((signed > before.len() as u64).then_some(()))
-            })?;
-
-            // The log may only have grown.
-            ensure!(hub.leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
+            crash_and_check_log_continues(&mut network)?;
         }
 
         story.print_text(&format!("{rounds} times: the log is as it was, and goes on."));
         network.stop_all()
     })
+}
+
+/// Kills and restarts the only hub, and checks that its log keeps every entry and grows.
+fn crash_and_check_log_continues(network: &mut Network<'_>) -> Result<()> {
+    let hub = network.hub(0);
+    let before = hub.leaves(&hub.site.country)?;
+    network.kill(0)?;
+    network.start_stopped_hub(0)?;
+
+    // Nothing is published, but the hub's periodic heartbeat adds an entry. Wait until a new one is signed.
+    network.wait_for(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
+        let signed = hub.status()?.signed_size;
+        Ok((signed > before.len() as u64).then_some(()))
+    })?;
+
+    ensure!(hub.leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
+    Ok(())
 }

@@ -240,17 +240,7 @@ impl<'a> RestrictionsScenario<'a> {
         let data = self.network.hub(AT).site.data_directory();
         let consortium = fs::read_to_string(data.join("roster/consortium"))?;
 
-        for entry in fs::read_dir(&data)? {
-            let path = entry?.path();
-            let is_lost = match loss {
-                DataLossExtent::Database => path.ends_with("db"),
-                DataLossExtent::DataDirectory => !path.ends_with("fence"),
-                DataLossExtent::Everything => true,
-            };
-            if is_lost {
-                if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
-            }
-        }
+        delete_lost_data(&data, loss)?;
 
         let output = self.run_command(&format!("restore {backup} --consortium {consortium}"))?;
         ensure!(
@@ -283,8 +273,7 @@ impl<'a> RestrictionsScenario<'a> {
             let is_right = if case.survives >= Some(loss) {
                 self.run_probe(&case.probe, id)? == *expected
             } else {
-                // The warnings quote, in backticks, the commands that the operator must repeat.
-                warnings.split('`').skip(1).step_by(2).any(|command| case.command.starts_with(command))
+                is_quoted_in_warnings(&case.command, warnings)
             };
             if !is_right {
                 undone.push((&case.command, &case.probe));
@@ -353,4 +342,25 @@ impl<'a> RestrictionsScenario<'a> {
             process::run_expecting_exit_codes(command.current_dir(self.directory), &[0, PENDING, NOT_RELEASED])?;
         Ok(String::from_utf8(output.stdout)?)
     }
+}
+
+/// Deletes the entries of the data directory that `loss` covers.
+fn delete_lost_data(data: &Path, loss: DataLossExtent) -> Result<()> {
+    for entry in fs::read_dir(data)? {
+        let path = entry?.path();
+        let is_lost = match loss {
+            DataLossExtent::Database => path.ends_with("db"),
+            DataLossExtent::DataDirectory => !path.ends_with("fence"),
+            DataLossExtent::Everything => true,
+        };
+        if is_lost {
+            if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
+        }
+    }
+    Ok(())
+}
+
+/// Whether a restore's `warnings` tell the operator to repeat `command`. They quote its beginning in backticks.
+fn is_quoted_in_warnings(command: &str, warnings: &str) -> bool {
+    warnings.split('`').skip(1).step_by(2).any(|quoted| command.starts_with(quoted))
 }

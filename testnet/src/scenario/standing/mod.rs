@@ -191,13 +191,20 @@ impl MembershipScenario<'_, '_> {
         let id = self.ids[victim].clone();
         self.import_and_time_disconnects(victim, &statement, &["an officer suspends a hub", &id], cuts)?;
 
+        self.check_others_show_suspension(victim)?;
+        Ok(TestSuspension { victim, officer, statement })
+    }
+
+    /// Checks that every other member lists `victim` as suspended, and has no full session with it.
+    fn check_others_show_suspension(&self, victim: usize) -> Result<()> {
+        let site = &self.topology.hubs[victim];
         for n in self.other_members(victim) {
             let peers = self.network.hub(n).peers()?;
             let peer = peers.iter().find(|peer| peer.country == site.country).context("the peer is not listed")?;
             let is_out = peer.standing == "suspended" && peer.connection != "connected";
             ensure!(is_out, "at hub {n} it is {}, {} (seed {})", peer.standing, peer.connection, self.seed);
         }
-        Ok(TestSuspension { victim, officer, statement })
+        Ok(())
     }
 
     fn reinstate(&mut self, suspended: &TestSuspension) -> Result<()> {

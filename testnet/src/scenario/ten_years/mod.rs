@@ -1,6 +1,7 @@
 //! Ten years of a consortium on a shifted clock, run only with the commands of the guides.
 
 pub(crate) mod adoption;
+mod ceremony;
 mod consortium;
 mod people;
 
@@ -48,8 +49,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 }
 
 /// Plays ten years of a consortium's life by moving the hubs' clock forward. Most years bring something that it
-/// must survive, such as a new member or an expiring certificate. `finish_year(n)` is the routine part of a year:
-/// it lets `n` quarters pass, shares events and rotates all keys.
+/// must survive, such as a new member or an expiring certificate. In the routine part of a year, some quarters pass,
+/// the hubs share events, and all keys rotate.
 fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     // The members change.
     story.run_step("Year 1: certificates renew, and each hub rotates its keys", || timeline.run_first_year())?;
@@ -197,11 +198,7 @@ impl Timeline<'_> {
 
         for n in hubs {
             network.wait_for(n, &format!("the warning `{cause}`"), DEADLINE, |hub| {
-                let status: Value = hub.run_json(&["status"])?;
-                let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-                let has_warning =
-                    warnings.any(|warning| warning.contains("issuing service") && warning.contains(cause));
-                Ok(has_warning.then_some(()))
+                Ok(has_issuing_service_warning(&hub.run_json(&["status"])?, cause).then_some(()))
             })?;
             ensure!(network.hub(n).status()?.peers == 0, "a hub has connected with an expired certificate");
         }
@@ -251,4 +248,10 @@ impl Timeline<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether a hub's `status` has a warning about the issuing service that names `cause`.
+fn has_issuing_service_warning(status: &Value, cause: &str) -> bool {
+    let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    warnings.any(|warning| warning.contains("issuing service") && warning.contains(cause))
 }

@@ -101,16 +101,9 @@ impl TransfersScenario<'_> {
 
         // Adopt one rule at the publishing member, and one at each bridge (the hubs that send and receive the
         // files).
-        let rules = [
-            (austria, AUSTRIAN_RULE),
-            (luxembourg, SENDING_BRIDGE_RULE),
-            (self.north.hub(BRIDGE), RECEIVING_BRIDGE_RULE),
-        ];
-        for (hub, rule) in rules {
-            let file = hub.site.directory.join("national.cedar");
-            std::fs::write(&file, rule)?;
-            run_expecting_exit_codes(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
-        }
+        adopt_national_rule(austria, AUSTRIAN_RULE)?;
+        adopt_national_rule(luxembourg, SENDING_BRIDGE_RULE)?;
+        adopt_national_rule(self.north.hub(BRIDGE), RECEIVING_BRIDGE_RULE)?;
 
         // One event starts at an ordinary member, and one at the bridge itself.
         let events =
@@ -300,6 +293,14 @@ impl TransfersScenario<'_> {
         }
         Ok(())
     }
+}
+
+/// Makes `rule` the national policy of `hub`.
+fn adopt_national_rule(hub: Hub<'_>, rule: &str) -> Result<()> {
+    let file = hub.site.directory.join("national.cedar");
+    std::fs::write(&file, rule)?;
+    run_expecting_exit_codes(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
+    Ok(())
 }
 
 /// The layers that a hub of the west has of an event. Only its owner has TLP:RED and the victim.

@@ -129,17 +129,21 @@ impl TransfersScenario<'_> {
         deliver_until(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
         deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
 
-        for uuid in (0..CHANGES).map(|n| build_event(n, n).0).filter(|uuid| expected.contains_key(uuid)) {
-            let content = |hub: Hub<'_>| hub.fetch_object(&uuid).map(|shown| shown.map(|shown| shown.native));
-            let sent = content(self.west.hub(BRIDGE))?;
-            let arrived = content(self.north.hub(MEMBER))?;
-            ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
-        }
-
+        self.check_content_crossed_unchanged(expected)?;
         self.story.print_text(&format!(
             "After the resend, all sides serve the same {} objects and versions.",
             expected.len()
         ));
+        Ok(())
+    }
+
+    /// Checks that each changed event that is still `served` has the same content on both sides of the bridge.
+    fn check_content_crossed_unchanged(&self, served: &ServedObjectVersions) -> Result<()> {
+        for uuid in (0..CHANGES).map(|n| build_event(n, n).0).filter(|uuid| served.contains_key(uuid)) {
+            let sent = self.west.hub(BRIDGE).fetch_object(&uuid)?.map(|shown| shown.native);
+            let arrived = self.north.hub(MEMBER).fetch_object(&uuid)?.map(|shown| shown.native);
+            ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
+        }
         Ok(())
     }
 

@@ -68,12 +68,9 @@ impl BridgedScenario<'_> {
     /// The north's bridge never gets the statement, and so behaves like one that ignores it.
     pub(super) fn check_ignored_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
-        let import = |file: &Path| {
-            process::run_expecting_exit_codes(bridge.command(&["transfer", "import-roster", "north"]).arg(file), &[0])
-        };
         let statement = suspend_bridge(&self.north, self.directory)?;
-        import(&self.north.roster())?;
-        import(&statement)?;
+        import_northern_roster_file(bridge, &self.north.roster())?;
+        import_northern_roster_file(bridge, &statement)?;
         wait_for_paused_transfer(&mut self.west, |hub| consortium::outgoing_status(hub, "north"))?;
 
         let outgoing = self.publish(bridge, "for a suspended hub")?;
@@ -84,7 +81,7 @@ impl BridgedScenario<'_> {
         ensure!(bridge.fetch_object(&incoming)?.is_none(), "an event of the suspended hub was imported");
         ensure!(self.north.hub(BRIDGE).fetch_object(&outgoing)?.is_none(), "the suspended hub was sent an event");
 
-        import(&lift_suspension(&self.north, &statement)?)?;
+        import_northern_roster_file(bridge, &lift_suspension(&self.north, &statement)?)?;
         self.west.wait_for_object(NEAR, &incoming)?;
         self.north.wait_for_object(MEMBER, &outgoing).map(drop)
     }
@@ -99,17 +96,28 @@ impl BridgedScenario<'_> {
 
         self.west.change_roster(&["--suspend=EE".to_owned()])?;
         self.start_releases()?;
-        bridge.run_text(&["transfer", "resend", "north", "--from", "1"])?;
-        self.north.network.wait_for(BRIDGE, "the resend", DEADLINE, |hub| {
-            let sent = consortium::outgoing_status(bridge, "north")?;
-            let is_imported = consortium::incoming_status(hub, "west")?["last_file"] == sent["last_file"];
-            Ok((sent["resending_from"].is_null() && is_imported).then_some(()))
-        })?;
+        self.resend_all_and_await_import(bridge)?;
         ensure!(self.north.hub(BRIDGE).fetch_object(&crossed)?.is_some(), "the resend has withdrawn an event");
 
         self.west.change_roster(&["--reinstate=EE".to_owned()])?;
         self.north.wait_for_object(MEMBER, &waiting).map(drop)
     }
+
+    /// Has the west's `bridge` send everything again, and waits until the north has imported the last file.
+    fn resend_all_and_await_import(&mut self, bridge: Hub<'_>) -> Result<()> {
+        bridge.run_text(&["transfer", "resend", "north", "--from", "1"])?;
+        self.north.network.wait_for(BRIDGE, "the resend", DEADLINE, |hub| {
+            let sent = consortium::outgoing_status(bridge, "north")?;
+            let is_imported = consortium::incoming_status(hub, "west")?["last_file"] == sent["last_file"];
+            Ok((sent["resending_from"].is_null() && is_imported).then_some(()))
+        })
+    }
+}
+
+/// Gives the west's `bridge` a roster, suspension or reinstatement of the north.
+fn import_northern_roster_file(bridge: Hub<'_>, file: &Path) -> Result<()> {
+    process::run_expecting_exit_codes(bridge.command(&["transfer", "import-roster", "north"]).arg(file), &[0])?;
+    Ok(())
 }
 
 /// Has an officer sign the bridge's suspension, and returns its file.
