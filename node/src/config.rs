@@ -263,18 +263,9 @@ impl Config {
 
     /// Refuses two connectors of one kind with the same name. MISP servers and feeds count as one kind.
     fn check_unique_names(&self, path: &Path) -> Result<(), ConfigError> {
-        let servers = self.misp.iter().map(|server| (&server.name, &server.id));
-        let feeds = self.feed.iter().map(|feed| (&feed.name, &feed.id));
-        let mut names = BTreeSet::new();
-        let mut ids = BTreeSet::new();
-        for (name, id) in servers.chain(feeds) {
-            // Connectors with the same id would share their sync state, and confuse each other's events.
-            let id = id.as_ref().unwrap_or(name);
-            if !names.insert(name) || !ids.insert(id) {
-                return Err(ConfigError::SameName { path: path.to_owned(), name: name.clone() });
-            }
+        if let Some(name) = self.find_duplicate_misp_connector() {
+            return Err(ConfigError::SameName { path: path.to_owned(), name });
         }
-
         if let Some(name) = find_repeated_name(self.csaf.iter().map(|source| &source.name)) {
             return Err(ConfigError::SameName { path: path.to_owned(), name });
         }
@@ -282,6 +273,23 @@ impl Config {
             return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name });
         }
         Ok(())
+    }
+
+    /// Returns the name of the first MISP server or feed that has the name or the id of an earlier one.
+    fn find_duplicate_misp_connector(&self) -> Option<String> {
+        let servers = self.misp.iter().map(|server| (&server.name, &server.id));
+        let feeds = self.feed.iter().map(|feed| (&feed.name, &feed.id));
+
+        let mut names = BTreeSet::new();
+        let mut ids = BTreeSet::new();
+        for (name, id) in servers.chain(feeds) {
+            // Connectors with the same id would share their sync state, and confuse each other's events.
+            let id = id.as_ref().unwrap_or(name);
+            if !names.insert(name) || !ids.insert(id) {
+                return Some(name.clone());
+            }
+        }
+        None
     }
 
     /// A systemd credential exists only inside the service. A person who runs `enrol` or `doctor` types the PIN instead.

@@ -28,6 +28,7 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     register_unlabelled_gauges(&mut registry, figures);
     register_throughput(&mut registry, figures);
     register_peers(&mut registry, figures);
+    register_peer_log_gauges(&mut registry, figures);
     register_failures(&mut registry, figures);
     register_deadlines(&mut registry, &figures.deadlines);
     register_targets(&mut registry, &figures.targets);
@@ -55,7 +56,7 @@ fn register_throughput(registry: &mut Registry, figures: &HubMetricsSnapshot) {
 }
 
 fn register_peers(registry: &mut Registry, figures: &HubMetricsSnapshot) {
-    let [up, mirrored, barred, stale, frozen] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
+    let [up, mirrored, barred] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (domain, connected, leaves) in &figures.peers {
         let peer = vec![("peer", domain.clone())];
         up.get_or_create(&peer).set(i64::from(*connected));
@@ -65,7 +66,10 @@ fn register_peers(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     registry.register("peer_connected", "Whether a session with the hub is up", up);
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
+}
 
+fn register_peer_log_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+    let [stale, frozen] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (domain, status) in &figures.log_statuses {
         let peer = vec![("peer", domain.clone())];
         stale.get_or_create(&peer).set(i64::from(*status == MirroredLogStatus::Stale));

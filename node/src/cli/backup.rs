@@ -209,7 +209,8 @@ fn has_fence_file(hub: &HubConfig) -> bool {
     hub.fence_dir().read_dir().is_ok_and(|files| files.flatten().any(is_fence))
 }
 
-/// Checks that the target is empty, and returns the lease if the target is PostgreSQL.
+/// Checks that the target is empty, and deletes fences that a move to PostgreSQL has outdated. If the target is
+/// PostgreSQL, also prepares it for the restore and returns its lease.
 fn check_empty_and_acquire_lease(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     let database = hub.database_dir();
     let data_keys = hub.data_keys_dir();

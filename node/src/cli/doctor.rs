@@ -12,10 +12,10 @@ mod token;
 
 use std::path::Path;
 
-use cresset_api::client::ControlClient;
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output, Table};
 use cresset_control::status::checks::{check_connections, check_deliveries};
-use cresset_control::status::types::{PeersResponse, StatusResponse};
+use cresset_control::status::types::{PeerResponse, PeersResponse, StatusResponse};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
@@ -54,35 +54,44 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
 
     // Other hubs, about which only a running daemon knows.
-    let mut peers = Vec::new();
+    let peers = if is_running { fetch_peers(&client) } else { None };
+    if let Some(peers) = &peers {
+        checks.extend(check_connections(peers));
+    }
     if let Some(status) = status {
-        if let Ok(response) = client.get::<PeersResponse>("/v1/peers") {
-            peers = response.peers;
-            checks.extend(check_connections(&peers));
-        }
         checks.extend(status.queued.iter().filter_map(check_deliveries));
         checks.extend(environment::check_wire_version(status));
     }
 
-    // This machine.
-    checks.push(environment::check_clock(&data_dir, &peers));
-    checks.push(environment::check_disk_space(&config));
-
-    // The fence records what the hub last signed. It is checked here only if the database is local.
-    if config.hub.storage.backend == BackendKind::Embedded {
-        checks.push(environment::check_fence(&config));
-    }
-
-    // A standby waits to take over from another process, and does not serve on the hub's ports yet.
-    if !environment::is_standby(&daemon) {
-        checks.extend(environment::check_ports(&config, is_running));
-    }
-
+    // This machine, and the systems that it serves.
+    checks.push(environment::check_clock(&data_dir, &peers.unwrap_or_default()));
+    checks.extend(check_disks_and_ports(&config, &daemon));
     checks.extend(check_external_systems(&config, &client, status));
 
     let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
     output.print(&DoctorOutput { config: path.display().to_string(), checks }, format_report);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
+}
+
+/// Asks the daemon for the state of the other hubs; `None` if that fails.
+fn fetch_peers(client: &ControlClient) -> Option<Vec<PeerResponse>> {
+    Some(client.get::<PeersResponse>("/v1/peers").ok()?.peers)
+}
+
+/// Checks the free space, the place of the fence, and the listening ports.
+fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, ClientError>) -> Vec<Finding> {
+    let mut checks = vec![environment::check_disk_space(config)];
+
+    // The fence records what the hub last signed. It is checked here only if the database is local.
+    if config.hub.storage.backend == BackendKind::Embedded {
+        checks.push(environment::check_fence(config));
+    }
+
+    // A standby waits to take over from another process, and does not serve on the hub's ports yet.
+    if !environment::is_standby(daemon) {
+        checks.extend(environment::check_ports(config, daemon.is_ok()));
+    }
+    checks
 }
 
 /// Checks the store, its keys, and what it holds. `status` is `None` if the daemon does not answer.

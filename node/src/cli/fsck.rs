@@ -15,6 +15,7 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::LogDirectory;
 use cresset_provenance::erasure::DataKeys;
 use cresset_provenance::fsck::{FsckProgress, RepairOutcome, StorePart};
+use cresset_provenance::postgres::Lease;
 use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -42,11 +43,15 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     bar.finish_and_clear();
 
     output.print(&report, disk::text::render_fsck);
-    let needs_a_person = match &report.repair {
+    Ok(if has_unrepaired_findings(&report) { ExitCode::Integrity } else { ExitCode::Ok })
+}
+
+/// Whether a person has to act. After a repair, that is only for lost keys and for what needs a backup.
+fn has_unrepaired_findings(report: &FsckResponse) -> bool {
+    match &report.repair {
         Some(_) => report.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
         None => !report.findings.is_empty(),
-    };
-    Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
+    }
 }
 
 fn poll_daemon_check(
@@ -75,15 +80,25 @@ fn check_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressB
     let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.load_manifest()?) };
 
     // Only PostgreSQL has a lease.
-    if let Some(lease) = backend.lease() {
-        let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
-        let store = Store::open_postgres(lease, &config.hub.database_dir())?;
-        let keys =
-            store.open_data_keys(&config.hub.data_keys_dir(), &*key_stores::open(config)?, &wrapping_key_name()?)?;
-        store.attach_data_keys(keys);
-        return Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?));
+    match backend.lease() {
+        Some(lease) => check_postgres_store(config, lease, &scope, bar),
+        None => check_embedded_store(config, arguments, &scope, bar),
     }
-    check_embedded_store(config, arguments, &scope, bar)
+}
+
+/// Checks the store in PostgreSQL. Fails if its data keys cannot be opened.
+fn check_postgres_store(
+    config: &Config,
+    lease: &Lease,
+    scope: &StoreCheckScope<'_>,
+    bar: &ProgressBar,
+) -> Result<FsckResponse, NodeError> {
+    let store = Store::open_postgres(lease, &config.hub.database_dir())?;
+    let keys = store.open_data_keys(&config.hub.data_keys_dir(), &*key_stores::open(config)?, &wrapping_key_name()?)?;
+    store.attach_data_keys(keys);
+
+    let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
+    Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?))
 }
 
 /// Checks the store in the data directory, or repairs it if the arguments say so.

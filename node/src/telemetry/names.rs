@@ -26,21 +26,27 @@ pub(super) fn add_hub_names(line: &str) -> String {
 }
 
 fn add_names_from(names: &HubNamesById, line: &str) -> String {
-    let mut added = String::new();
-    if line.starts_with('{')
-        && let Some(object) = line.strip_suffix('}')
-    {
-        // Quotes inside strings are escaped, so text from a peer cannot look like a field.
-        for member in object.split(",\"") {
-            if let Some((field, value)) = member.split_once("\":\"")
-                && let Some(name) = value.strip_suffix('"').and_then(|id| names.get(id))
-            {
-                let _ = write!(added, ",\"{field}_name\":{}", serde_json::Value::from(name.as_str()));
-            }
-        }
-        return format!("{object}{added}}}");
+    match line.strip_suffix('}') {
+        Some(object) if line.starts_with('{') => add_names_to_json(names, object),
+        _ => add_names_to_text(names, line),
     }
+}
 
+/// Adds the names to a JSON `object` that lacks its closing brace, and closes it.
+fn add_names_to_json(names: &HubNamesById, object: &str) -> String {
+    let mut added = String::new();
+    // Quotes inside strings are escaped, so text from a peer cannot look like a field.
+    for (field, value) in object.split(",\"").filter_map(|member| member.split_once("\":\"")) {
+        if let Some(name) = value.strip_suffix('"').and_then(|id| names.get(id)) {
+            let _ = write!(added, ",\"{field}_name\":{}", serde_json::Value::from(name.as_str()));
+        }
+    }
+    format!("{object}{added}}}")
+}
+
+/// Adds the names to a line with fields of the form `field=value`.
+fn add_names_to_text(names: &HubNamesById, line: &str) -> String {
+    let mut added = String::new();
     for (field, value) in line.split(' ').filter_map(|word| word.split_once('=')) {
         if let Some(name) = names.get(value) {
             let _ = write!(added, " {field}_name={name}");

@@ -166,7 +166,7 @@ impl AuthorityClient {
             return Err(StampError::Status(response.status, connector::parse_retry_after(&response.headers)));
         }
 
-        // The token must be for this checkpoint, and its nonce shows that it is no replay of an earlier response.
+        // The token must be for this checkpoint, and its nonce shows that it is not a replay of an earlier response.
         let token = TimestampToken::from_response(&response.body)?;
         token.check_covers_checkpoint(&checkpoint)?;
         if token.nonce != Some(nonce) {

@@ -53,32 +53,11 @@ pub(super) async fn serve_replica_until_signal(
         next = signals.wait_for_stop_or_reload(config, "localhost") => return Ok(next),
     };
 
-    // Bind both listeners, for the API and the web console, before either serves a request.
-    let hub = view.features.context.hub.clone();
-    let domain = hub.domain().unwrap_or_default();
-    let folder = view.https_certificate_directory(config);
-    let listener =
-        Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
-    let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;
-    drop(hub);
-
     // The routes are replaced whenever the view is reopened, so each request takes them from a channel.
     let (routes, current) = watch::channel(routes);
+    let domain = view.features.context.hub.domain().unwrap_or_default();
     let handle = axum_server::Handle::new();
-    let mut servers = JoinSet::new();
-    tracing::info!(address = %listener.address(), "the gateway process runs");
-    servers.spawn_boxed(
-        listener.serve(Router::new().fallback(dispatch_to_current_router).with_state(current), handle.clone()),
-    );
-
-    // Only the writer handles sessions and operator actions, so forward all console requests to it.
-    // A plain-HTTP console is local, and is not forwarded.
-    if let Some(console) = console
-        && !config.console.is_plain_http()
-    {
-        let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
-        servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
-    }
+    let mut servers = start_https_servers(config, &view, &domain, current, &handle)?;
 
     // Serve until a signal arrives or a server fails. Meanwhile the refresh loop, which never returns,
     // keeps the view up to date.
@@ -94,6 +73,37 @@ pub(super) async fn serve_replica_until_signal(
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     while servers.join_next().await.is_some() {}
     next
+}
+
+/// Starts the server of the API, and the one that forwards to the writer's console. `handle` stops both.
+fn start_https_servers(
+    config: &Config,
+    view: &ReplicaView,
+    domain: &str,
+    routes: watch::Receiver<Router>,
+    handle: &axum_server::Handle<std::net::SocketAddr>,
+) -> Result<JoinSet<std::io::Result<()>>, NodeError> {
+    // Bind both listeners before either serves a request.
+    let hub = &view.features.context.hub;
+    let folder = view.https_certificate_directory(config);
+    let listener =
+        Listener::open(&config.national, folder.clone(), domain, hub.now())?.ok_or(StorageError::NoGateway)?;
+    let console = cresset_console::server::bind(&config.console, folder, domain, hub.now())?;
+
+    let mut servers = JoinSet::new();
+    tracing::info!(address = %listener.address(), "the gateway process runs");
+    let api = Router::new().fallback(dispatch_to_current_router).with_state(routes);
+    servers.spawn_boxed(listener.serve(api, handle.clone()));
+
+    // Only the writer handles sessions and operator actions, so forward all console requests to it.
+    // A plain-HTTP console is local, and is not forwarded.
+    if let Some(console) = console
+        && !config.console.is_plain_http()
+    {
+        let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
+        servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
+    }
+    Ok(servers)
 }
 
 async fn dispatch_to_current_router(

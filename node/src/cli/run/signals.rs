@@ -51,23 +51,34 @@ impl Signals {
 /// help if both use a broken file, such as a half-renewed certificate.
 fn load_and_validate_config(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
     let config = Config::load(file)?;
-    let fixed_settings = |Config { hub, .. }: &Config| {
-        (hub.data_dir.clone(), hub.fence_dir(), hub.storage.backend, hub.keys.clone(), hub.former_keys.clone())
-    };
-    if fixed_settings(&config) != fixed_settings(current) {
+    if needs_restart(current, &config) {
         return Err(NodeError::NeedsRestart);
     }
     preflight::check_startable(&config)?;
 
-    let is_api_self_signed = config.national.listen.is_some() && config.national.certificate.is_none();
-    let console = &config.console;
-    let is_console_self_signed = console.listen.is_some() && !console.is_plain_http() && console.certificate.is_none();
     // A self-signed certificate stored in PostgreSQL needs no check, because nobody edits it.
-    if storage::postgres_if_selected(&config.hub)?.is_none() && (is_api_self_signed || is_console_self_signed) {
+    if storage::postgres_if_selected(&config.hub)?.is_none() && uses_self_signed_certificate(&config) {
         // Test on another address, because the running node is still bound to the configured one.
         let probe =
             GatewayConfig { listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))), ..GatewayConfig::default() };
         Listener::open(&probe, &config.gateway_state_dir(), domain, system_clock()())?;
     }
     Ok(config)
+}
+
+/// Whether a setting has changed that a reload cannot apply.
+fn needs_restart(current: &Config, next: &Config) -> bool {
+    next.hub.data_dir != current.hub.data_dir
+        || next.hub.fence_dir() != current.hub.fence_dir()
+        || next.hub.storage.backend != current.hub.storage.backend
+        || next.hub.keys != current.hub.keys
+        || next.hub.former_keys != current.hub.former_keys
+}
+
+/// Whether the API or the console serves HTTPS without a configured certificate.
+fn uses_self_signed_certificate(config: &Config) -> bool {
+    let Config { national, console, .. } = config;
+    let is_api_self_signed = national.listen.is_some() && national.certificate.is_none();
+    let is_console_self_signed = console.listen.is_some() && !console.is_plain_http() && console.certificate.is_none();
+    is_api_self_signed || is_console_self_signed
 }
