@@ -157,7 +157,7 @@ impl From<MessageEntry> for InboxTask {
         Self {
             kind: request.kind_name(),
             path: request.path(),
-            title: request.excerpt(),
+            title: request.format_excerpt(),
             summary: format!("{} · Waiting for your answer", request.from.country_name()),
             tlp: request.tlp,
             since: request.stored,

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use cresset_alerts::{AlertAuthor, AlertEntry, AlertFilter, AlertService};
+use cresset_hub::access::Reader;
 use cresset_ui::{FormFields, PageError, Viewer};
 use serde::Serialize;
 use tokio::sync::watch;
@@ -81,19 +82,35 @@ impl AlertCountWatcher {
         // Skip the semaphore that limits concurrent reads, so that an alert does not wait behind exports.
         let counting = self.alerts.run_blocking_with_service(move |alerts| {
             let reader = &alerts.reader(&author);
-            let recent = AlertFilter { open: false, since: Some(since), limit: COUNTED_MAX };
-            // An alert is no longer new if it was acknowledged after its latest version arrived.
-            let is_new = |entry: &&AlertEntry| !entry.own && entry.acknowledged.is_none_or(|at| at < entry.stored);
-            let new_alerts = alerts.list(reader, &recent)?.iter().filter(is_new).count();
-            let new_messages = alerts.list_messages(reader, &recent)?.iter().filter(|message| !message.own).count();
-            let escalations = alerts.list_escalations(reader)?;
-            let overdue = escalations.iter().filter(|late| late.entry.acknowledge_by >= Some(since)).count();
-            Ok::<_, PageError>((new_alerts + new_messages, overdue))
+            let new = count_new_alerts_and_messages(alerts, reader, since)?;
+            let overdue = count_overdue_alerts(alerts, reader, since)?;
+            Ok::<_, PageError>(AlertCountEvent::new(new, overdue))
         });
+        counting.await
+    }
+}
 
-        let (new, overdue) = counting.await?;
+impl AlertCountEvent {
+    fn new(new: usize, overdue: usize) -> Self {
         let parts = [(new, "new"), (overdue, "overdue")].into_iter().filter(|(count, _)| *count > 0);
         let text = parts.map(|(count, what)| format!("{count} {what}")).collect::<Vec<_>>().join(", ");
-        Ok(AlertCountEvent { new, overdue, text })
+        Self { new, overdue, text }
     }
+}
+
+/// Counts the alerts and messages that other hubs have sent since a time.
+fn count_new_alerts_and_messages(alerts: &AlertService, reader: &Reader<'_>, since: u64) -> Result<usize, PageError> {
+    let recent = AlertFilter { open: false, since: Some(since), limit: COUNTED_MAX };
+
+    // An alert is no longer new if it was acknowledged after its latest version arrived.
+    let is_new = |entry: &&AlertEntry| !entry.own && entry.acknowledged.is_none_or(|at| at < entry.stored);
+    let new_alerts = alerts.list(reader, &recent)?.iter().filter(is_new).count();
+    let new_messages = alerts.list_messages(reader, &recent)?.iter().filter(|message| !message.own).count();
+    Ok(new_alerts + new_messages)
+}
+
+/// Counts the alerts that have become overdue since a time.
+fn count_overdue_alerts(alerts: &AlertService, reader: &Reader<'_>, since: u64) -> Result<usize, PageError> {
+    let escalations = alerts.list_escalations(reader)?;
+    Ok(escalations.iter().filter(|late| late.entry.acknowledge_by >= Some(since)).count())
 }

@@ -23,8 +23,8 @@ pub(crate) trait ShowAlert {
     fn severity(&self) -> Option<Severity>;
     fn tone(&self) -> StatusTone;
     /// Sender, kind and sectors.
-    fn summary(&self) -> String;
-    fn state(&self) -> (StatusTone, &'static str);
+    fn format_summary(&self) -> String;
+    fn status_badge(&self) -> (StatusTone, &'static str);
     fn awaits_acknowledgement(&self) -> bool;
 }
 
@@ -53,7 +53,7 @@ impl ShowAlert for AlertEntry {
         }
     }
 
-    fn summary(&self) -> String {
+    fn format_summary(&self) -> String {
         let mut parts = vec![self.from.country_name()];
         if let Some(alert) = &self.alert {
             parts.push(kind_name(alert.kind));
@@ -62,7 +62,7 @@ impl ShowAlert for AlertEntry {
         parts.join(" · ")
     }
 
-    fn state(&self) -> (StatusTone, &'static str) {
+    fn status_badge(&self) -> (StatusTone, &'static str) {
         match self {
             Self { cleared: true, .. } => (StatusTone::Idle, "All clear"),
             Self { overdue: true, .. } => (StatusTone::Bad, "Overdue"),
@@ -80,7 +80,7 @@ impl ShowAlert for AlertEntry {
 pub(crate) trait ShowMessage {
     fn path(&self) -> String;
     fn kind_name(&self) -> &'static str;
-    fn excerpt(&self) -> String;
+    fn format_excerpt(&self) -> String;
 }
 
 impl ShowMessage for MessageEntry {
@@ -99,7 +99,7 @@ impl ShowMessage for MessageEntry {
         }
     }
 
-    fn excerpt(&self) -> String {
+    fn format_excerpt(&self) -> String {
         let text = match &self.message {
             None => "Open TLP:RED message (logged)".to_owned(),
             Some(message) if message.text.trim().is_empty() => "Message with a withheld text".to_owned(),

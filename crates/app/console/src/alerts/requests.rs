@@ -5,7 +5,10 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, MessageForm, MessageKind};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::Reader;
 use cresset_matching::LocalMatches;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render, render_with_status};
 
 use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings};
@@ -127,22 +130,34 @@ fn render_request_form(viewer: &Viewer, form: FormFields) -> PageResult {
 
 async fn render_thread(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form: FormFields) -> PageResult {
     let id = parse_object_id(id)?;
-    let mut page = viewer.new_page(navigation::ALERTS, "");
+    let page = viewer.new_page(navigation::ALERTS, "");
     let context = viewer.context().clone();
 
-    let read = viewer.read(move |reader| {
-        let messages = alerts.read_thread(&reader.with_red(), &id)?;
+    let thread = viewer.read(move |reader| ThreadPage::load(&alerts, &context, reader, &id, page, form)).await?;
+    render_with_status(thread.form.status(), &thread)
+}
+
+impl ThreadPage {
+    /// Loads the request `id`, its answers, and the objects that it refers to.
+    fn load(
+        alerts: &AlertService,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        id: &ObjectUuid,
+        mut page: Page,
+        form: FormFields,
+    ) -> Result<Self, PageError> {
+        let messages = alerts.read_thread(&reader.with_red(), id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
+
         let subject = match &first.about {
             Some(about) => present::resolve_reference(reader, about)?,
             None => None,
         };
-        let holding = present::find_local_matches(&context, reader, &first)?;
-        Ok((first, messages, subject, holding))
-    });
-    let (first, messages, subject, holding) = read.await?;
+        let holding = present::find_local_matches(context, reader, &first)?;
 
-    page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
-    render_with_status(form.status(), &ThreadPage { page, first, messages, subject, holding, form })
+        page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
+        Ok(Self { page, first, messages, subject, holding, form })
+    }
 }

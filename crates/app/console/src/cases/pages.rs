@@ -118,8 +118,8 @@ fn render_case(
     id: &ObjectUuid,
     red: RedContent,
 ) -> PageResult {
-    // Find the most restrictive label on what the viewer may see. A hidden object, a missing one and one that is no
-    // case all get the same answer.
+    // Find the most restrictive label on what the viewer may see. A hidden object, a missing one and one that is not
+    // a case all get the same answer.
     let tlp = find_strictest_tlp(reader, id)?.ok_or_else(PageError::not_found)?;
     if !is_case(id) {
         return Err(PageError::not_found());
@@ -190,7 +190,7 @@ impl RedContent {
 }
 
 impl CasePage {
-    fn objects(&self) -> Vec<&LinkedObject> {
+    fn linked_objects(&self) -> Vec<&LinkedObject> {
         self.detail.iter().flat_map(list_linked_objects).collect()
     }
 

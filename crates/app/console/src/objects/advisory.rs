@@ -193,7 +193,7 @@ impl Vulnerability {
     }
 
     /// The score and its rating on the CVSS 3 and 4 severity scale.
-    pub(super) fn severity(&self) -> Option<(StatusTone, String)> {
+    pub(super) fn severity_badge(&self) -> Option<(StatusTone, String)> {
         let score = self.cvss?;
         let (tone, name) = match score {
             9.0.. => (StatusTone::Bad, "Critical"),
@@ -284,7 +284,7 @@ mod tests {
             ],
         }));
         let severities = Vec::from_iter(
-            advisory.vulnerabilities.iter().map(|it| it.severity().unwrap_or((StatusTone::Ok, "".into())).1),
+            advisory.vulnerabilities.iter().map(|it| it.severity_badge().unwrap_or((StatusTone::Ok, "".into())).1),
         );
         assert_eq!(severities, ["CVSS 9.0 Critical", "CVSS 5.3 Medium", ""]);
         let worst = &advisory.vulnerabilities[0];

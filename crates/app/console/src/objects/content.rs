@@ -240,11 +240,11 @@ impl PagedObjectContent {
         Ok(())
     }
 
-    pub(super) fn is_events(&self) -> bool {
+    pub(super) fn is_event_batch(&self) -> bool {
         self.kind == ObjectPageKind::Events
     }
 
-    pub(super) fn is_parts(&self) -> bool {
+    pub(super) fn is_plain_unit_list(&self) -> bool {
         self.kind == ObjectPageKind::Other
     }
 }

@@ -8,6 +8,7 @@ use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use cresset_ui::text::label;
 
@@ -79,6 +80,21 @@ impl IndicatorRow {
         Self { unit, score: None, verdict: String::new(), is_reported: false, event: None }
     }
 
+    /// Adds one unit of this row's IntelMQ event. The unit with a UUID has the details; the others add values.
+    fn add_event_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
+        if unit.uuid.is_some() {
+            self.event = Some(IntelMqEventDetails::new(unit));
+            self.unit.remarks = IntelMqEventDetails::format_remarks(unit);
+            return;
+        }
+
+        // A victim's address could be mistaken for the attacker's here, so only the full unit list shows it.
+        let Some(event) = &mut self.event else { return };
+        if unit.kind == UnitKind::Attribute && unit.marking.identifier_role == self.unit.role {
+            event.values.extend(values_in(schema, unit).next());
+        }
+    }
+
     /// Records the indicator's score, or why it is unfit for detection.
     fn set_score_or_exclusion(&mut self, decision: &DetectionDecision) {
         if !decision.is_fit_for_detection() {
@@ -101,19 +117,18 @@ pub(super) fn add_intelmq_event_details(context: &GatewayContext, object: &Autho
     let mut rows: BTreeMap<[u8; 16], _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?.0, row))).collect();
 
     for unit in object.view().units().at(range) {
-        let Some(PathStep::Uuid(id)) = unit.attributes.first().and_then(|field| field.path.get(1)) else { continue };
-        let Some(row) = rows.get_mut(id) else { continue };
-        if unit.uuid.is_some() {
-            row.event = Some(IntelMqEventDetails::new(&unit));
-            row.unit.remarks = IntelMqEventDetails::format_remarks(&unit);
-        } else if let Some(event) = &mut row.event
-            && unit.kind == UnitKind::Attribute
-            // A victim's address could be mistaken for the attacker's here, so only the full unit list shows it.
-            && unit.marking.identifier_role == row.unit.role
+        if let Some(id) = find_event_id(&unit)
+            && let Some(row) = rows.get_mut(&id)
         {
-            event.values.extend(values_in(schema, &unit).next());
+            row.add_event_unit(schema, &unit);
         }
     }
+}
+
+/// Returns the id of the IntelMQ event that a unit belongs to, which is the second step of its fields' paths.
+fn find_event_id(unit: &Unit) -> Option<[u8; 16]> {
+    let PathStep::Uuid(id) = unit.attributes.first()?.path.get(1)? else { return None };
+    Some(*id)
 }
 
 impl IntelMqEventDetails {

@@ -265,7 +265,7 @@ fn parse_uuid(text: &str) -> Result<ObjectUuid, &'static str> {
 trait ShowCopy {
     fn tone(&self) -> StatusTone;
     fn status_label(&self) -> &str;
-    fn detail(&self) -> String;
+    fn format_status_detail(&self) -> String;
 
     /// Whether an operator of this hub can destroy the copy now.
     fn is_destroyable(&self) -> bool {
@@ -296,7 +296,7 @@ impl ShowCopy for CopyStatus {
         }
     }
 
-    fn detail(&self) -> String {
+    fn format_status_detail(&self) -> String {
         match (self.state, self.destruction) {
             (CopyState::Scheduled, Some(time)) => format!("To be destroyed {}", utc(time)),
             (_, Some(time)) => utc(time),
@@ -318,8 +318,8 @@ impl ShowCopy for HubReceipt {
         if self.undelivered.is_some() { "Not delivered" } else { self.copy.status_label() }
     }
 
-    fn detail(&self) -> String {
-        self.undelivered.map_or_else(|| self.copy.detail(), |reason| sentence(reason.advice()))
+    fn format_status_detail(&self) -> String {
+        self.undelivered.map_or_else(|| self.copy.format_status_detail(), |reason| sentence(reason.advice()))
     }
 }
 

@@ -6,7 +6,7 @@ use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_ui::{Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
-use crate::operations::{Operations, connection_remedy};
+use crate::operations::{Operations, suggest_connection_remedy};
 
 #[derive(Template)]
 #[template(path = "operate/connections.html")]
@@ -25,7 +25,7 @@ pub(super) async fn show_connections(State(operations): Operations, viewer: View
 }
 
 impl ConnectionsPage {
-    fn state(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
+    fn status_badge(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
         match (&target.error, target.last_success) {
             (Some(_), _) => (StatusTone::Bad, "Failing"),
             (None, Some(_)) => (StatusTone::Ok, "Working"),
@@ -34,7 +34,7 @@ impl ConnectionsPage {
     }
 
     /// The type of system and the direction, such as `MISP, pull`.
-    fn description(&self, target: &TargetStatus) -> String {
+    fn format_kind_and_direction(&self, target: &TargetStatus) -> String {
         let direction = match target.direction {
             ConnectorDirection::Push => "push",
             ConnectorDirection::Pull => "pull",

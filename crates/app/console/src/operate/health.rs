@@ -31,7 +31,7 @@ pub(super) async fn show_health(State(operations): Operations, viewer: Viewer) -
 }
 
 impl HealthCheck {
-    fn state(&self) -> &'static str {
+    fn verdict_label(&self) -> &'static str {
         match self.verdict {
             HealthLevel::Ok => "OK",
             HealthLevel::Warning => "Warning",

@@ -12,7 +12,7 @@ use cresset_ui::{
 };
 
 use crate::navigation;
-use crate::operations::{AccessEntry, Leaf, Operations};
+use crate::operations::{AccessEntry, Leaf, Operations, OperatorServices};
 
 const LEAVES: u64 = 25;
 const ACCESSES: u64 = 100;
@@ -41,6 +41,31 @@ struct AccessPage {
     older: Option<u64>,
 }
 
+/// What the log page reads from the store.
+struct LogExcerpt {
+    log: LogEntriesResponse,
+    leaves: Vec<Leaf>,
+    confirmation: Vec<String>,
+    /// `None` if no leaf was searched for.
+    search_result: Option<Result<Option<Leaf>, ServiceError>>,
+}
+
+impl LogExcerpt {
+    /// Loads one page of the log `origin`, and looks up the leaf `index_or_hash` if that is given.
+    fn load(
+        operations: &OperatorServices,
+        origin: Option<&str>,
+        before: Option<u64>,
+        index_or_hash: Option<&str>,
+    ) -> Result<Self, PageError> {
+        let logs = &operations.logs;
+        let confirmation = logs.load_confirmation(origin)?.explain_status();
+        let (log, leaves) = logs.list_leaves(origin, before, LEAVES)?;
+        let search_result = index_or_hash.map(|index_or_hash| logs.find_leaf(origin, index_or_hash));
+        Ok(Self { log, leaves, confirmation, search_result })
+    }
+}
+
 /// Shows one page of a hub's append-only log, newest leaf (entry) first. In the form, `origin` selects the log,
 /// `before` the page, and `leaf` an entry to look up.
 pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
@@ -49,15 +74,8 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
     let before = form.text("before").parse().ok();
 
     // The store blocks, so read everything in one call on another thread.
-    let read = move || {
-        let logs = operations.logs;
-        let origin = origin.as_deref();
-        let confirmation = logs.load_confirmation(origin)?.explain_status();
-        let (log, leaves) = logs.list_leaves(origin, before, LEAVES)?;
-        let search_result = index_or_hash.map(|index_or_hash| logs.find_leaf(origin, &index_or_hash));
-        Ok((log, leaves, confirmation, search_result))
-    };
-    let (log, leaves, confirmation, search_result) = viewer.run_blocking_for_page(read).await?;
+    let read = move || LogExcerpt::load(&operations, origin.as_deref(), before, index_or_hash.as_deref());
+    let LogExcerpt { log, leaves, confirmation, search_result } = viewer.run_blocking_for_page(read).await?;
     let found = leaf_or_field_error(&mut form, search_result)?;
 
     // Offer the logs of all hubs, with the current one selected.
@@ -129,7 +147,7 @@ impl Leaf {
         self.level == AnchoringLevel::Confirmed && self.confirmed_by.len() < self.needed
     }
 
-    fn state(&self) -> String {
+    fn format_confirmation_status(&self) -> String {
         if self.is_partly_confirmed() {
             format!("{} of {} confirmations", self.confirmed_by.len(), self.needed)
         } else {
@@ -169,7 +187,7 @@ mod tests {
             let leaf_hash = String::new();
             let entry = LeafResponse { index: 0, kind, time: 0, urgent: false, leaf_hash, summary: None };
             let confirmed_by = states.iter().map(|state| (*state).to_owned()).collect();
-            Leaf { entry, level: AnchoringLevel::Confirmed, confirmed_by, needed: 2 }.state()
+            Leaf { entry, level: AnchoringLevel::Confirmed, confirmed_by, needed: 2 }.format_confirmation_status()
         };
         assert_eq!([state(&["EE"]), state(&["EE", "LU"])], ["1 of 2 confirmations", "Confirmed"]);
     }

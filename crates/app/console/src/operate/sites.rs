@@ -21,7 +21,7 @@ pub(super) async fn show_sites(State(operations): Operations, viewer: Viewer) ->
 }
 
 impl SitesPage {
-    fn tone(&self, hub: &HubSites) -> StatusTone {
+    fn declaration_status_tone(&self, hub: &HubSites) -> StatusTone {
         if hub.status == DeclarationStatus::Accepted { StatusTone::Ok } else { StatusTone::Warn }
     }
 }

@@ -16,7 +16,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_ui::text::sentence;
 
-use super::status::{HealthCheck, HealthLevel, connection_remedy};
+use super::status::{HealthCheck, HealthLevel, suggest_connection_remedy};
 
 /// Backup age that causes a warning: daily backups, plus one day of grace.
 const BACKUP_AGE_MAX_S: u64 = 2 * SECONDS_PER_DAY;
@@ -55,7 +55,7 @@ fn convert_finding(found: Finding) -> HealthCheck {
 /// Returns a warning if the connection is failing.
 pub(super) fn check_connection(target: TargetStatus) -> Option<HealthCheck> {
     let finding = format!("`{}` ({}): {}", target.name, target.kind, target.error.as_ref()?.message);
-    Some(new_check("Connection", HealthLevel::Warning, finding, &connection_remedy(&target)))
+    Some(new_check("Connection", HealthLevel::Warning, finding, &suggest_connection_remedy(&target)))
 }
 
 pub(super) fn check_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, ServiceError> {

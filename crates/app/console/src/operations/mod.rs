@@ -47,7 +47,7 @@ pub(crate) use self::queue_types::{OpenQuestionKind, PendingDetails, PendingKind
 pub(crate) use self::release::{
     DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, UnitGroupDecision,
 };
-pub(crate) use self::status::{HealthCheck, HealthLevel, MemberHubRow, connection_remedy};
+pub(crate) use self::status::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.

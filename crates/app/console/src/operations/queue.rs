@@ -51,6 +51,15 @@ enum QueuePayload {
     Hold(HeldPublish),
 }
 
+/// The fields of [`PendingDetails`] that depend on the kind of item.
+#[derive(Default)]
+struct DecisionFacts {
+    questions: Vec<OpenQuestionKind>,
+    options: ReleaseOptions,
+    obstacle: Option<String>,
+    replaces: Vec<String>,
+}
+
 impl QueueItem {
     fn from_contribution(contribution: ContributionSummary) -> Self {
         Self {
@@ -120,34 +129,27 @@ impl DecisionQueues {
         let Some(item) = self.find_item(kind, id)? else { return Ok(None) };
         let Some(summary) = self.summarise_item(reader, &item)? else { return Ok(None) };
         let view = self.open_content(reader, &item)?;
+        let DecisionFacts { questions, options, obstacle, replaces } = self.load_decision_facts(&item)?;
 
-        // Each kind of item adds its own details. An obstacle is a reason why it cannot be admitted or released.
-        let mut questions = Vec::new();
-        let mut options = ReleaseOptions::default();
-        let mut replaces = Vec::new();
-        let mut obstacle = None;
+        Ok(view.map(|view| PendingDetails { summary, view, questions, options, obstacle, replaces }))
+    }
+
+    /// Loads what an operator needs to know to decide on this kind of item.
+    fn load_decision_facts(&self, item: &QueueItem) -> Result<DecisionFacts, ServiceError> {
+        let mut facts = DecisionFacts::default();
         match &item.payload {
-            // Another hub's object that was stopped on arrival.
-            QueuePayload::Received(case) => obstacle = case.reason.remedy().map(str::to_owned),
-
-            // One of our own documents, on which the rules could not decide.
+            QueuePayload::Received(case) => facts.obstacle = case.reason.remedy().map(str::to_owned),
             QueuePayload::Review(case) => {
-                questions = self.find_open_questions(id, case)?;
-                options = self.recover_release_options(case);
+                facts.questions = self.find_open_questions(item.id, case)?;
+                facts.options = self.recover_release_options(case);
             }
-
-            // A document from an account that may not publish directly.
             QueuePayload::Contribution(contribution) => {
-                (replaces, obstacle) = self.find_replaced_ids_and_objection(contribution)?
+                (facts.replaces, facts.obstacle) = self.find_replaced_ids_and_objection(contribution)?
             }
-
-            // A publication that is delayed so that it can still be cancelled.
-            QueuePayload::Hold(held) => obstacle = held.refused.clone(),
+            QueuePayload::Hold(held) => facts.obstacle = held.refused.clone(),
             QueuePayload::Plan(_) => {}
         }
-
-        let Some(view) = view else { return Ok(None) };
-        Ok(Some(PendingDetails { summary, view, questions, options, obstacle, replaces }))
+        Ok(facts)
     }
 
     /// Returns the ids that a contribution would replace, and an objection if any belongs to somebody else.

@@ -85,7 +85,7 @@ pub(crate) struct ReleasePlanView {
 /// Who created or approved a plan, and when.
 #[derive(Clone, Debug)]
 pub(crate) struct PlanSignOff {
-    /// The person's [`user_number`](super::derive_user_number).
+    /// The person's [user number](super::derive_user_number).
     pub(crate) user: u32,
     pub(crate) name: String,
     pub(crate) at: UnixSeconds,

@@ -43,7 +43,7 @@ pub(crate) struct MemberHubRow {
 }
 
 /// What to do about a failing connection to an external system. Commands are in backticks.
-pub(crate) fn connection_remedy(TargetStatus { kind, name, error, .. }: &TargetStatus) -> String {
+pub(crate) fn suggest_connection_remedy(TargetStatus { kind, name, error, .. }: &TargetStatus) -> String {
     error.as_ref().and_then(|error| error.hint.clone()).unwrap_or_else(|| match kind.as_str() {
         "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
         "transfer_in" | "transfer_out" => "`cresset transfer status` has the details".to_owned(),

@@ -70,25 +70,34 @@ impl WithdrawalRegister {
         Ok(self.withdrawals.derived_objects(object)?.into_iter().collect())
     }
 
+    /// Lists the newest withdrawals that the reader may see: up to `limit` of this hub, and as many of other hubs.
     pub(crate) fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
-        let mut recalls = self.withdrawals.list_records()?;
-        recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));
-        let own = recalls.iter().filter_map(|recall| self.describe_if_visible(reader, recall).transpose());
-        let mut list = WithdrawalList { own: own.take(limit).collect::<Result<_, _>>()?, received: Vec::new() };
+        Ok(WithdrawalList { own: self.list_own(reader, limit)?, received: self.list_received(reader, limit)? })
+    }
 
+    fn list_own(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<OwnWithdrawal>, ServiceError> {
+        let mut records = self.withdrawals.list_records()?;
+        records.sort_by_key(|record| std::cmp::Reverse(record.at));
+        records.iter().filter_map(|record| self.describe_if_visible(reader, record).transpose()).take(limit).collect()
+    }
+
+    /// Lists other hubs' withdrawals, newest first and each object once.
+    fn list_received(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
         let mut cases = self.withdrawals.list_cases()?;
         cases.retain(|case| case.origin != self.hub);
         cases.sort_by_key(|case| std::cmp::Reverse(case.since));
+
+        let mut received: Vec<ReceivedWithdrawal> = Vec::new();
         for object in cases.iter().filter_map(|case| case.object) {
-            if list.received.len() >= limit {
+            if received.len() >= limit {
                 break;
             }
             let name = object.uuid.hyphenated();
-            if list.received.iter().all(|known| known.object != name) {
-                list.received.extend(self.find_received(reader, &object.uuid)?);
+            if received.iter().all(|known| known.object != name) {
+                received.extend(self.find_received(reader, &object.uuid)?);
             }
         }
-        Ok(list)
+        Ok(received)
     }
 
     /// This hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.

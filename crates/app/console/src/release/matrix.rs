@@ -114,7 +114,7 @@ impl PlanMatrix {
         PlanMatrixCell {
             is_released: reason.as_ref().is_some_and(|reason| reason.is_released),
             reason: number.map_or(0, |number| number + 1),
-            class: reason.map_or("idle", |reason| reason.class()),
+            class: reason.map_or("idle", |reason| reason.css_class()),
         }
     }
 }
@@ -134,7 +134,7 @@ impl PlanMatrixReason {
         }
     }
 
-    pub(super) fn class(&self) -> &'static str {
+    pub(super) fn css_class(&self) -> &'static str {
         match (self.is_released, self.changes.is_empty()) {
             (true, true) => "ok",
             (true, false) => "warn",

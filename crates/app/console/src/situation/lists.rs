@@ -254,7 +254,7 @@ impl PagedAlertList {
 /// Display helpers for listed objects in templates.
 trait ShowListed {
     fn path(&self) -> String;
-    fn summary(&self) -> String;
+    fn format_summary(&self) -> String;
 }
 
 impl ShowListed for ListedObject {
@@ -262,7 +262,7 @@ impl ShowListed for ListedObject {
         format!("/{}/{}", if self.format == "alert" { "alerts" } else { "objects" }, self.uuid)
     }
 
-    fn summary(&self) -> String {
+    fn format_summary(&self) -> String {
         let parts = [
             text::format_origin_via_hub(self.imported_from.as_deref(), source(self.country.as_deref())),
             format_title(&self.format),

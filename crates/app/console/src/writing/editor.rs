@@ -177,7 +177,7 @@ fn draft_correction(
     event.retain(|key, _| !["timestamp", "publish_timestamp", "attribute_count"].contains(&key.as_str()));
 
     header.apply_to_event(&mut event, now);
-    AttributeRow::apply_all(rows, &mut event, now);
+    AttributeRow::apply_edits_recursively(rows, &mut event, now);
 
     // The labels of the text go on its values, not on the event, so that what was shared before stays shared.
     if let Some(pasted) = pasted {

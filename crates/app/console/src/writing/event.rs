@@ -108,12 +108,8 @@ impl EventHeader {
         match reports.iter().position(is_description) {
             Some(at) if self.description.is_empty() => drop(reports.remove(at)),
             Some(at) => {
-                if let Some(report) = reports.get_mut(at)
-                    && read_string(report, "content").replace("\r\n", "\n").trim() != self.description
-                    && let Some(report) = report.as_object_mut()
-                {
-                    report.insert("content".into(), self.description.clone().into());
-                    advance_timestamp(report, now);
+                if let Some(report) = reports.get_mut(at) {
+                    update_report_content(report, &self.description, now);
                 }
             }
             None if self.description.is_empty() => {}
@@ -124,6 +120,17 @@ impl EventHeader {
             event.insert("EventReport".to_owned(), reports.into());
         }
     }
+}
+
+/// Replaces a report's text, unless it differs only in line endings and surrounding whitespace.
+fn update_report_content(report: &mut Value, content: &str, now: u64) {
+    if read_string(report, "content").replace("\r\n", "\n").trim() == content {
+        return;
+    }
+
+    let Some(fields) = report.as_object_mut() else { return };
+    fields.insert("content".into(), content.into());
+    advance_timestamp(fields, now);
 }
 
 /// Adds a field error if a new event's text has more than `max` characters.
@@ -195,29 +202,34 @@ impl AttributeRow {
         }
     }
 
-    /// Writes rows to the attributes of an event or object, and of its objects. Returns whether any has changed.
-    pub(super) fn apply_all(rows: &[Self], parent: &mut Map<String, Value>, now: u64) -> bool {
-        let row_of = |attribute: &Value| rows.iter().find(|row| row.uuid == read_string(attribute, "uuid"));
-        let mut is_changed = false;
-        if let Some(attributes) = parent.get_mut("Attribute").and_then(Value::as_array_mut) {
-            let before = attributes.len();
-            attributes.retain(|attribute| !row_of(attribute).is_some_and(|row| row.is_removed));
-            is_changed = attributes.len() < before;
-            for attribute in attributes {
-                is_changed |= row_of(attribute).is_some_and(|row| row.apply_to_attribute(attribute, now));
-            }
-        }
+    /// Writes rows to the attributes of an event or object, and of its objects. Returns whether one of the parent's
+    /// own attributes has changed.
+    pub(super) fn apply_edits_recursively(rows: &[Self], parent: &mut Map<String, Value>, now: u64) -> bool {
+        let attributes = parent.get_mut("Attribute").and_then(Value::as_array_mut);
+        let is_changed = attributes.is_some_and(|attributes| Self::edit_or_remove_attributes(rows, attributes, now));
 
         let objects = parent.get_mut("Object").and_then(Value::as_array_mut).into_iter().flatten();
         for object in objects.filter_map(Value::as_object_mut) {
-            if Self::apply_all(rows, object, now) {
+            if Self::apply_edits_recursively(rows, object, now) {
                 advance_timestamp(object, now);
             }
         }
         is_changed
     }
 
-    fn apply_to_attribute(&self, attribute: &mut Value, now: u64) -> bool {
+    /// Edits or removes each attribute as its row says. Returns whether the list has changed.
+    fn edit_or_remove_attributes(rows: &[Self], attributes: &mut Vec<Value>, now: u64) -> bool {
+        let mut is_changed = false;
+        attributes.retain_mut(|attribute| {
+            let Some(row) = rows.iter().find(|row| row.uuid == read_string(attribute, "uuid")) else { return true };
+            is_changed |= row.is_removed || row.apply_to_attribute(attribute, now);
+            !row.is_removed
+        });
+        is_changed
+    }
+
+    /// Lists the fields in which this row differs from the stored attribute, with their new values.
+    fn list_changed_fields(&self, attribute: &Value) -> Vec<(String, Value)> {
         let mut changes = Vec::new();
         for (key, text) in [("value", &self.value), ("comment", &self.comment)] {
             if *text != strip_line_breaks(read_string(attribute, key)) {
@@ -227,6 +239,11 @@ impl AttributeRow {
         if self.is_detected != is_for_detection(attribute) {
             changes.push(("to_ids".to_owned(), self.is_detected.into()));
         }
+        changes
+    }
+
+    fn apply_to_attribute(&self, attribute: &mut Value, now: u64) -> bool {
+        let changes = self.list_changed_fields(attribute);
         if changes.is_empty() {
             return false;
         }
@@ -327,7 +344,7 @@ mod tests {
         let rows = AttributeRow::list_from_event(&event, &form);
         let fields = event.as_object_mut().unwrap();
         EventHeader::from_form(&mut form).apply_to_event(fields, 100);
-        AttributeRow::apply_all(&rows, fields, 100);
+        AttributeRow::apply_edits_recursively(&rows, fields, 100);
         assert!(form.is_valid(), "{:?}", form.errors());
         event
     }

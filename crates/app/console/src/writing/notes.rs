@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::State;
+use axum::response::Response;
 use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, is_case};
 use cresset_alerts::{AlertError, AlertService};
 use cresset_hub::access::Reader;
@@ -40,6 +41,28 @@ struct NotePage {
     is_addition: bool,
 }
 
+/// The fields of [`NotePage`] that say what a note refers to.
+struct NoteTargets {
+    subject: Option<(String, String)>,
+    added: Option<(String, String)>,
+    cases: SelectOptions,
+}
+
+impl NoteTargets {
+    /// Looks up the note's subject `about`, and the `object` to add. Either may be empty, but not both.
+    fn resolve(alerts: &AlertService, reader: &Reader<'_>, about: &str, object: &str) -> Result<Self, PageError> {
+        let subject = resolve_reference(reader, about)?;
+        let added = resolve_reference(reader, object)?;
+        let cases = match (&subject, &added) {
+            (Some(_), _) => Vec::new(),
+            // Only the object is known, so the person chooses one of the open cases.
+            (None, Some(_)) if about.is_empty() => list_open_case_options(alerts, reader)?,
+            (None, _) => return Err(PageError::not_found()),
+        };
+        Ok(Self { subject, added, cases })
+    }
+}
+
 pub(super) async fn show_case_form(viewer: Viewer) -> PageResult {
     viewer.require_operator()?;
     render_case_form(&viewer, FormFields::default())
@@ -73,23 +96,38 @@ pub(super) async fn show_note_form(State((alerts, _)): Services, viewer: Viewer,
 pub(super) async fn submit_note(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut fields = form.fields;
-    if !fields.has("action", "change") {
-        let [about, label, replaces] = ["about", "label", "replaces"].map(|name| fields.text(name).to_owned());
-        // People copy an object's address from the browser.
-        let object = fields.text("object").rsplit('/').next().unwrap_or_default().to_owned();
-        let note = NoteForm { about, text: read_text_area(&fields, "text"), object, label, replaces };
-        let alerts = alerts.clone();
-        let planned = viewer.read(move |reader| {
-            let draft = alerts.draft_note(&reader.with_red(), &note);
-            Ok(draft
-                .and_then(|draft| plan_draft_and_redirect(&operations, reader, draft, None).map_err(AlertError::from)))
-        });
-        match planned.await? {
-            Ok(response) => return Ok(response),
-            Err(error) => add_form_error(&mut fields, error)?,
+    if fields.has("action", "change") {
+        return render_note_form(alerts, &viewer, fields).await;
+    }
+
+    let note = read_note_form(&fields);
+    let service = alerts.clone();
+    match viewer.read(move |reader| Ok(plan_note_and_redirect(&service, &operations, reader, &note))).await? {
+        Ok(response) => Ok(response),
+        Err(error) => {
+            add_form_error(&mut fields, error)?;
+            render_note_form(alerts, &viewer, fields).await
         }
     }
-    render_note_form(alerts, &viewer, fields).await
+}
+
+/// Reads the fields of a note. The alert service validates them.
+fn read_note_form(fields: &FormFields) -> NoteForm {
+    let [about, label, replaces] = ["about", "label", "replaces"].map(|name| fields.text(name).to_owned());
+    // People copy an object's address from the browser.
+    let object = fields.text("object").rsplit('/').next().unwrap_or_default().to_owned();
+    NoteForm { about, text: read_text_area(fields, "text"), object, label, replaces }
+}
+
+/// Drafts a note, and leads to the plan for its release.
+fn plan_note_and_redirect(
+    alerts: &AlertService,
+    operations: &OperatorServices,
+    reader: &Reader<'_>,
+    note: &NoteForm,
+) -> Result<Response, AlertError> {
+    let draft = alerts.draft_note(&reader.with_red(), note)?;
+    Ok(plan_draft_and_redirect(operations, reader, draft, None)?)
 }
 
 fn render_case_form(viewer: &Viewer, form: FormFields) -> PageResult {
@@ -103,20 +141,8 @@ async fn render_note_form(alerts: Arc<AlertService>, viewer: &Viewer, form: Form
     let object = form.text("object").to_owned();
     let is_addition = about.is_empty() || ObjectUuid::parse_hyphenated(&about).is_ok_and(|id| is_case(&id));
 
-    let read = viewer.read(move |reader| {
-        let subject = resolve_reference(reader, &about)?;
-        let added = resolve_reference(reader, &object)?;
-        if subject.is_some() {
-            return Ok((subject, added, Vec::new()));
-        }
-        if !about.is_empty() || added.is_none() {
-            return Err(PageError::not_found());
-        }
-
-        // Only the object is known, so the person chooses one of the open cases.
-        Ok((subject, added, list_open_case_options(&alerts, reader)?))
-    });
-    let (subject, added, cases) = read.await?;
+    let NoteTargets { subject, added, cases } =
+        viewer.read(move |reader| NoteTargets::resolve(&alerts, reader, &about, &object)).await?;
 
     let page = viewer.new_page(navigation::CASES, choose_note_title(&form, is_addition));
     render_with_status(form.status(), &NotePage { page, form, subject, added, cases, is_addition })

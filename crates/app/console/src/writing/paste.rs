@@ -135,6 +135,7 @@ impl ImportedText {
         };
         Ok((imported, doubtful))
     }
+
     async fn import(viewer: &Viewer, text: String) -> Result<Self, ServiceError> {
         let publisher = &viewer.context().publisher;
         let mut query = PublishQuery {
@@ -148,33 +149,69 @@ impl ImportedText {
         let mut document: Value = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         Ok(Self { event: document.get_mut("Event").map(Value::take).unwrap_or(document), notes, layout })
     }
+
+    fn is_table(&self) -> bool {
+        self.layout.as_ref().is_some_and(|layout| !layout.columns.is_empty())
+    }
+
+    fn collect_lowercase_values(&self) -> BTreeSet<String> {
+        let attributes = iter_undeleted(&self.event, "Attribute");
+        attributes.map(|attribute| read_string(attribute, "value").to_lowercase()).collect()
+    }
 }
 
 /// The importer leaves the values in sentences alone, because nobody checks a list. Here a person does, so each is repeated on a line
 /// below its sentence, where the same labels and headings apply. Returns that text, unless there is no such value, and the values that
 /// are neither defanged nor a hash: a sentence names harmless hosts too.
 fn extract_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<String>, BTreeSet<String>) {
-    let mut doubtful = BTreeSet::new();
-    if listed.and_then(|imported| imported.layout.as_ref()).is_some_and(|layout| !layout.columns.is_empty()) {
-        return (None, doubtful);
+    if listed.is_some_and(ImportedText::is_table) {
+        return (None, BTreeSet::new());
     }
 
-    let attributes = listed.into_iter().flat_map(|imported| iter_undeleted(&imported.event, "Attribute"));
-    let mut known = BTreeSet::from_iter(attributes.map(|attribute| read_string(attribute, "value").to_lowercase()));
-    let before = known.len();
-
-    let mut extended = String::new();
+    let known = listed.map(ImportedText::collect_lowercase_values).unwrap_or_default();
+    let mut extended = ExtendedText { known, ..ExtendedText::default() };
     for line in text.lines() {
-        extended.extend([line, "\n"]);
+        extended.append_line_and_its_values(line);
+    }
+    (extended.has_added_values.then_some(extended.text), extended.doubtful)
+}
+
+/// A text in which each value within a sentence is repeated on a line of its own.
+#[derive(Default)]
+struct ExtendedText {
+    text: String,
+    has_added_values: bool,
+    /// The values that need no further line, in lower case.
+    known: BTreeSet<String>,
+    /// The added values that may not be indicators.
+    doubtful: BTreeSet<String>,
+}
+
+impl ExtendedText {
+    fn append_line_and_its_values(&mut self, line: &str) {
+        self.text.extend([line, "\n"]);
+
         // A line of one word is the importer's.
-        let found = indicators(line).filter(|found| found.type_name != "filename" && line.trim().contains(' '));
-        for found in found.filter(|found| known.insert(found.value.to_lowercase())) {
-            extended.extend([found.original.as_str(), "\n"]);
-            let is_hash = found.value.bytes().all(|byte| byte.is_ascii_hexdigit());
-            doubtful.extend((!is_hash && found.original.eq_ignore_ascii_case(&found.value)).then_some(found.value));
+        if line.trim().contains(' ') {
+            for found in indicators(line).filter(|found| found.type_name != "filename") {
+                self.append_value_if_new(&found.original, found.value);
+            }
         }
     }
-    ((known.len() > before).then_some(extended), doubtful)
+
+    /// Adds a line with a value in its `original` spelling, which may be defanged.
+    fn append_value_if_new(&mut self, original: &str, value: String) {
+        if !self.known.insert(value.to_lowercase()) {
+            return;
+        }
+        self.text.extend([original, "\n"]);
+        self.has_added_values = true;
+
+        let is_hash = value.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !is_hash && original.eq_ignore_ascii_case(&value) {
+            self.doubtful.insert(value);
+        }
+    }
 }
 
 fn too_large_error(limit: &str) -> ServiceError {

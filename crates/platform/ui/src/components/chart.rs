@@ -89,7 +89,7 @@ impl ColumnChart {
         (7.0 + width * column as f64, width)
     }
 
-    fn width(&self) -> String {
+    fn format_bar_width(&self) -> String {
         format!("{:.2}%", self.column_bounds(0).1 * 0.72)
     }
 
@@ -180,7 +180,7 @@ impl BarChartTable {
         self.rows.iter().any(|row| row.before.is_some_and(|before| before > 0))
     }
 
-    fn width(&self, row: &Bar) -> String {
+    fn format_bar_width(&self, row: &Bar) -> String {
         let highest = self.rows.iter().map(|row| row.value).max().unwrap_or(0).max(1);
         format!("{:.1}%", row.value as f64 * 100.0 / highest as f64)
     }

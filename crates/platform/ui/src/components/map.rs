@@ -102,7 +102,8 @@ impl EuropeMap {
         self.legend.push((to_css_class(shade), meaning.into()));
     }
 
-    /// Adds a linked count to a country. Call `shade` first, so that the badge is placed beside the country's label.
+    /// Adds a linked count to a country. Call `shade_country` first, so that the badge is placed beside the
+    /// country's label.
     pub fn add_badge(&mut self, code: &str, count: usize, tone: StatusTone, title: impl Into<String>, link: String) {
         let centre =
             self.build_country_shapes().iter().find(|country| country.code == code).map(|country| country.centre);

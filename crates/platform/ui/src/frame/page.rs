@@ -42,7 +42,7 @@ pub struct Page {
 
 impl Page {
     /// The navigation entries that the viewer sees, under their headings.
-    pub fn groups(&self) -> Vec<(&'static str, Vec<NavEntry>)> {
+    pub fn group_navigation_entries(&self) -> Vec<(&'static str, Vec<NavEntry>)> {
         let entries = || self.layout.navigation.iter().copied();
         if self.is_auditor() {
             return vec![("Audit", entries().filter(|entry| entry.path == "/log").collect())];
@@ -61,7 +61,7 @@ impl Page {
     }
 
     /// Whether this page belongs to the navigation entry with that path.
-    pub fn is_at(&self, path: &str) -> bool {
+    pub fn is_current_nav_path(&self, path: &str) -> bool {
         self.nav.is_some_and(|nav| nav.path == path)
     }
 
