@@ -239,22 +239,26 @@ pub(crate) fn roots_by_size(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64
     let mut roots: BTreeMap<(String, u64), Vec<String>> = BTreeMap::new();
     for bundle in bundles {
         for path in files_below(bundle)?.iter().filter(|path| is_checkpoint_file(path)) {
-            let note = std::fs::read_to_string(path)
-                .with_context(|| format!("cannot read checkpoint `{}`", path.display()))?;
-            let mut lines = note.lines();
-            let origin = lines.next();
-            let size = lines.next();
-            let root = lines.next();
-            let (Some(origin), Some(size), Some(root)) = (origin, size.and_then(|size| size.parse().ok()), root) else {
-                bail!("invalid checkpoint `{}`", path.display());
-            };
-            let known = roots.entry((origin.to_owned(), size)).or_default();
-            if !known.iter().any(|known| known == root) {
-                known.push(root.to_owned());
+            let (origin_and_size, root) = read_checkpoint(path)?;
+            let known = roots.entry(origin_and_size).or_default();
+            if !known.contains(&root) {
+                known.push(root);
             }
         }
     }
     Ok(roots)
+}
+
+/// Reads a checkpoint file. Returns its origin and size, and the root that it states for them.
+fn read_checkpoint(path: &Path) -> Result<((String, u64), String)> {
+    let note = std::fs::read_to_string(path).with_context(|| format!("cannot read checkpoint `{}`", path.display()))?;
+    let mut lines = note.lines();
+    let origin = lines.next();
+    let size = lines.next().and_then(|size| size.parse().ok());
+    let (Some(origin), Some(size), Some(root)) = (origin, size, lines.next()) else {
+        bail!("invalid checkpoint `{}`", path.display());
+    };
+    Ok(((origin.to_owned(), size), root.to_owned()))
 }
 
 fn is_checkpoint_file(path: &Path) -> bool {

@@ -8,32 +8,39 @@ use anyhow::{Context, Result};
 
 /// Copies a directory with everything in it but sockets.
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
-    let at = |path: &Path| format!("cannot copy `{}`", path.display());
-    fs::create_dir_all(to).with_context(|| at(to))?;
+    fs::create_dir_all(to).with_context(|| describe_copy_failure(to))?;
     fs::set_permissions(to, fs::metadata(from)?.permissions())?;
-    for entry in fs::read_dir(from).with_context(|| at(from))? {
-        let entry = entry?;
-        let kind = entry.file_type()?;
-        let target = to.join(entry.file_name());
-        if kind.is_dir() {
-            copy(&entry.path(), &target)?;
-        } else if kind.is_file() {
-            fs::copy(entry.path(), &target).with_context(|| at(&entry.path()))?;
-        }
+    for entry in fs::read_dir(from).with_context(|| describe_copy_failure(from))? {
+        copy_entry(&entry?, to)?;
     }
     Ok(())
 }
 
+/// Copies a file or a directory into `directory`, and skips anything else.
+fn copy_entry(entry: &fs::DirEntry, directory: &Path) -> Result<()> {
+    let kind = entry.file_type()?;
+    let target = directory.join(entry.file_name());
+    if kind.is_dir() {
+        copy(&entry.path(), &target)?;
+    } else if kind.is_file() {
+        fs::copy(entry.path(), &target).with_context(|| describe_copy_failure(&entry.path()))?;
+    }
+    Ok(())
+}
+
+fn describe_copy_failure(path: &Path) -> String {
+    format!("cannot copy `{}`", path.display())
+}
+
 /// Bytes that the files below a directory take on the disk.
 pub(crate) fn size(directory: &Path) -> Result<u64> {
+    fs::read_dir(directory)?.map(|entry| measure_entry_bytes(&entry?)).sum()
+}
+
+fn measure_entry_bytes(entry: &fs::DirEntry) -> Result<u64> {
     const BLOCK_BYTES: u64 = 512;
-    let mut total = 0;
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        total += if metadata.is_dir() { size(&entry.path())? } else { metadata.blocks() * BLOCK_BYTES };
-    }
-    Ok(total)
+    let metadata = entry.metadata()?;
+    if metadata.is_dir() { size(&entry.path()) } else { Ok(metadata.blocks() * BLOCK_BYTES) }
 }
 
 /// Replaces a directory by a copy of another.

@@ -29,6 +29,7 @@ mod model;
 mod month;
 mod network;
 mod officers;
+mod pki_admin;
 mod postgres;
 mod preload;
 mod process;

@@ -1,5 +1,6 @@
 //! The running hubs of a test network.
 
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -27,8 +28,14 @@ pub(crate) struct Network<'a> {
     lifetime: DaemonLifetime,
 }
 
+/// What ended the wait for a hub before its deadline.
+enum WaitOutcome<T> {
+    Reached(T),
+    Exited(ExitStatus),
+}
+
 impl<'a> Network<'a> {
-    /// Starts every hub for as long as this process lives.
+    /// Starts every hub, and waits until each answers. `lifetime` says whether they end with this process.
     pub(crate) fn start(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Result<Self> {
         let mut network = Self::new_stopped(programs, topology, lifetime);
         network.start_all()?;
@@ -128,8 +135,8 @@ impl<'a> Network<'a> {
         Ok(())
     }
 
-    /// Waits until every running hub holds every running hub's log with the same root, every envelope for it, and nobody
-    /// has anything left to deliver to a running hub.
+    /// Waits until every running hub holds every running hub's log with the same root, and has nothing left to
+    /// fetch or sign.
     pub(crate) fn wait_until_equal(&mut self) -> Result<()> {
         let running = self.running_hubs();
         for &owner in &running {
@@ -175,24 +182,18 @@ impl<'a> Network<'a> {
         let daemon = &mut self.daemons[n];
 
         // Stop polling as soon as the daemon has ended, instead of waiting for the deadline.
-        let mut exit_status = None;
         let outcome = poll_until_some(what, deadline, || {
-            if let Some(daemon) = daemon.as_mut() {
-                exit_status = daemon.exit_status()?;
+            if let Some(daemon) = daemon.as_mut()
+                && let Some(status) = daemon.exit_status()?
+            {
+                return Ok(Some(WaitOutcome::Exited(status)));
             }
-            if exit_status.is_some() {
-                // The outer `Some` ends the polling; the inner `None` says that there is no value.
-                return Ok(Some(None));
-            }
-            Ok(condition(hub)?.map(Some))
+            Ok(condition(hub)?.map(WaitOutcome::Reached))
         });
 
-        // If the process has exited, report that in preference to any other error.
-        match (outcome, exit_status) {
-            (Ok(Some(value)), _) => Ok(value),
-            (_, Some(status)) => bail!("{}", describe_failure(hub.site, &format!("ended with {status}"))),
-            (Ok(None), None) => bail!("{}", describe_failure(hub.site, "is not running")),
-            (Err(error), None) => Err(error.context(describe_failure(hub.site, "did not reach the expected state"))),
+        match outcome.with_context(|| describe_failure(hub.site, "did not reach the expected state"))? {
+            WaitOutcome::Reached(value) => Ok(value),
+            WaitOutcome::Exited(status) => bail!("{}", describe_failure(hub.site, &format!("ended with {status}"))),
         }
     }
 

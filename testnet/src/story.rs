@@ -63,24 +63,31 @@ impl StepReporter {
 }
 
 fn render_table(rows: &[Vec<String>], width: usize) -> Vec<String> {
+    let widths = measure_leading_column_widths(rows);
+    rows.iter().flat_map(|row| render_row(row, &widths, width)).collect()
+}
+
+/// Returns the width of the widest cell in each column but the last.
+fn measure_leading_column_widths(rows: &[Vec<String>]) -> Vec<usize> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widest = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
-    let widths: Vec<usize> = (0..columns.saturating_sub(1)).map(|column| widest(column).unwrap_or(0)).collect();
-    let before = 2 + widths.iter().map(|width| width + 2).sum::<usize>();
+    (0..columns.saturating_sub(1)).map(|column| widest(column).unwrap_or(0)).collect()
+}
 
-    let mut lines = Vec::new();
-    for row in rows {
-        let mut line = "  ".to_owned();
-        for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(&format!("{cell:<width$}  "));
-        }
-
-        let last = row.get(columns.saturating_sub(1)).map(String::as_str).unwrap_or_default();
-        let mut wrapped = wrap_text(last, width.saturating_sub(before).max(20)).into_iter();
-        line.push_str(&wrapped.next().unwrap_or_default());
-        lines.push(line.trim_end().to_owned());
-        lines.extend(wrapped.map(|rest| format!("{:before$}{rest}", "")));
+/// Pads the leading cells to `widths`, and wraps the last one under itself.
+fn render_row(row: &[String], widths: &[usize], line_width: usize) -> Vec<String> {
+    let mut line = "  ".to_owned();
+    for (cell, width) in row.iter().zip(widths) {
+        line.push_str(&format!("{cell:<width$}  "));
     }
+
+    let before = 2 + widths.iter().map(|width| width + 2).sum::<usize>();
+    let last = row.get(widths.len()).map(String::as_str).unwrap_or_default();
+    let mut wrapped = wrap_text(last, line_width.saturating_sub(before).max(20)).into_iter();
+    line.push_str(&wrapped.next().unwrap_or_default());
+
+    let mut lines = vec![line.trim_end().to_owned()];
+    lines.extend(wrapped.map(|rest| format!("{:before$}{rest}", "")));
     lines
 }
 

@@ -55,8 +55,7 @@ pub(crate) struct Options {
 /// and prints how to use it.
 pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
     // Find the programs, and lay out the network's directories and ports (its topology).
-    let mut programs =
-        if options.keys_in_files { Programs::with_keys_in_files()? } else { Programs::with_any_token()? };
+    let mut programs = locate_programs(options)?;
     let mut topology = create_topology(options)?;
     let desk_port = ports::reserve_free_port()?;
     topology.desk_port = Some(desk_port);
@@ -99,6 +98,10 @@ pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
 
     print_network(&programs, &running, options, &group_uuid);
     Ok(())
+}
+
+fn locate_programs(options: &Options) -> Result<Programs> {
+    if options.keys_in_files { Programs::with_keys_in_files() } else { Programs::with_any_token() }
 }
 
 /// Gives each hub a web console, and records its port.

@@ -97,19 +97,14 @@ impl Archive {
         first: LeafIndex,
         entries: impl Iterator<Item = &'e Entry> + Clone,
     ) -> Option<BranchNo> {
-        let start = first.0 as usize;
-        let continues = |branch: &Branch| {
-            let mut held = branch.entries.get(start..).unwrap_or_default().iter();
-            entries.clone().all(|entry| held.next().is_some_and(|there| there.leaf == entry.leaf))
-        };
-
         let here = self.branches.get(usize::from(on.0))?;
-        if continues(here) {
+        if here.holds_entries_at(first, entries.clone()) {
             return Some(on);
         }
 
         let before = here.frontier_at(first.0);
-        let elsewhere = |branch: &Branch| continues(branch) && branch.frontier_at(first.0) == before;
+        let elsewhere =
+            |branch: &Branch| branch.holds_entries_at(first, entries.clone()) && branch.frontier_at(first.0) == before;
         self.branches.iter().position(elsewhere).map(|at| BranchNo(at as u8))
     }
 
@@ -168,6 +163,12 @@ impl Branch {
     fn append(&mut self, entry: Arc<Entry>) {
         self.tree.append(entry.leaf.hash());
         self.entries.push(entry);
+    }
+
+    /// Whether the leaves from index `first` on begin with those of `entries`.
+    fn holds_entries_at<'e>(&self, first: LeafIndex, mut entries: impl Iterator<Item = &'e Entry>) -> bool {
+        let mut held = self.entries.get(first.0 as usize..).unwrap_or_default().iter();
+        entries.all(|entry| held.next().is_some_and(|there| there.leaf == entry.leaf))
     }
 
     fn clone_prefix(&self, size: usize) -> Self {

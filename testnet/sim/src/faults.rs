@@ -241,28 +241,39 @@ impl World {
         self.update_sessions();
     }
 
+    /// Stops a hub and puts its old disk back, or tries again later if the hub could not recover from that now.
     fn restore(&mut self, hub: HubNo, with_fence: bool) {
         let needed = if with_fence { 1 } else { answers_needed(self.plan.hubs) };
-        let alone = self.hubs[hub.index()].twin.is_none() && self.side.is_empty();
-        let ready = alone
-            && self.hubs[hub.index()].is_idle_and_can_sign()
-            && self.are_all_running()
-            && !self.is_any_hub_recovering();
-        if !ready || !self.can_recover_from_peers(hub, needed) {
+        if !self.is_idle_in_healthy_network(hub)
+            || self.is_any_hub_recovering()
+            || !self.can_recover_from_peers(hub, needed)
+        {
             return self.postpone(SimIntervention::Restore { hub, with_fence });
         }
 
         let Some(copy) = self.copies.remove(&hub) else { return };
         self.hubs[hub.index()].stop(self.now);
-        let disk = &mut self.hubs[hub.index()].disk;
-        let fence = if with_fence { copy.fence } else { disk.fence.clone() };
-        *disk = Disk { fence, ..copy };
-        let size = disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.record_observation(hub, HubObservation::Restored { size, with_fence });
+        self.replace_disk(hub, copy, with_fence);
 
         self.recovering_hub = Some(hub);
         self.update_sessions();
         self.schedule_after_delay(self.now, 500..5_000, SimIntervention::Start(hub));
+    }
+
+    /// Whether the hub has a single, idle writer, while all hubs run and the network is not split.
+    fn is_idle_in_healthy_network(&self, hub: HubNo) -> bool {
+        let hub = &self.hubs[hub.index()];
+        hub.twin.is_none() && self.side.is_empty() && hub.is_idle_and_can_sign() && self.are_all_running()
+    }
+
+    /// Replaces the hub's database by that of `copy`, and its fence too if `with_fence`.
+    fn replace_disk(&mut self, hub: HubNo, copy: Disk, with_fence: bool) {
+        let disk = &mut self.hubs[hub.index()].disk;
+        let fence = if with_fence { copy.fence } else { disk.fence.clone() };
+        *disk = Disk { fence, ..copy };
+
+        let size = disk.own.read().signed.map_or(0, |head| head.size.0);
+        self.record_observation(hub, HubObservation::Restored { size, with_fence });
     }
 
     fn add_twin(&mut self, hub: HubNo) {
@@ -318,7 +329,7 @@ impl World {
         self.hubs.iter().all(|hub| hub.node.is_some())
     }
 
-    /// Whether a restored hub is still recovering.
+    /// Forgets a restored hub once it has recovered. Returns whether one is still recovering.
     fn is_any_hub_recovering(&mut self) -> bool {
         self.recovering_hub = self.recovering_hub.filter(|hub| !self.hubs[hub.index()].is_idle_and_can_sign());
         self.recovering_hub.is_some()

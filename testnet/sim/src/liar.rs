@@ -9,10 +9,10 @@ use super::archive::ReleasedHead;
 use super::event::{Gossip, SimMessage};
 use super::founding::HubNo;
 use super::heartbeat::random_private_entry;
-use super::log_writer::SignedFlush;
 use super::network_card::NetworkCard;
 use super::random::SeededRandom;
 use super::signature::sign;
+use super::writer_effects::SignedFlush;
 
 /// A kind of malicious behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,6 +31,7 @@ mod recovery;
 mod regression_seeds;
 mod signature;
 mod world;
+mod writer_effects;
 
 pub(crate) use campaign::{FailedSeed, StopCondition, simulate_consecutive_seeds as run_seeds};
 pub(crate) use outcome::{SHOWN_DEFAULT, SimulationStats};

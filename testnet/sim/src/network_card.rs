@@ -94,27 +94,36 @@ impl NetworkCard {
 
     /// Sends something over an open session.
     pub(super) fn send(&mut self, environment: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
-        let weather = &environment.failure_rates;
-        let lost = self.random.chance(weather.loss_per_mille);
-        let mut at = now + environment.links.latency_ms(self.no, to) + weather.sample_jitter_ms(&mut self.random);
+        let rates = &environment.failure_rates;
+        let is_lost = self.random.chance(rates.loss_per_mille);
+        let at = now + environment.links.latency_ms(self.no, to) + rates.sample_jitter_ms(&mut self.random);
 
         let Some(session) = self.sessions.get_mut(&to) else { return };
         let number = session.number;
-        if matches!(body, SimMessage::Gossip(_)) {
-            if lost {
-                self.lost += 1;
-                return;
+        match body {
+            SimMessage::Gossip(_) if is_lost => self.lost += 1,
+            SimMessage::Gossip(_) => self.enqueue_once_or_twice(environment, to, at, number, body),
+            _ => {
+                let at = session.reserve_ordered_arrival(at, is_lost);
+                self.enqueue_message(to, at, number, body);
             }
-            if self.random.chance(weather.duplicates_per_mille) {
-                let again = at + self.random.next_below(RESENT_MS);
-                self.enqueue_message(to, again, number, body.clone());
-            }
-        } else {
-            at = (at + if lost { RESENT_MS } else { 0 }).max(session.last_arrival);
-            session.last_arrival = at;
         }
+    }
 
-        self.enqueue_message(to, at, number, body);
+    /// Queues a message and, by chance, a duplicate that arrives a little later.
+    fn enqueue_once_or_twice(
+        &mut self,
+        environment: &SimEnvironment,
+        to: HubNo,
+        at: Millis,
+        session: u32,
+        body: SimMessage,
+    ) {
+        if self.random.chance(environment.failure_rates.duplicates_per_mille) {
+            let again = at + self.random.next_below(RESENT_MS);
+            self.enqueue_message(to, again, session, body.clone());
+        }
+        self.enqueue_message(to, at, session, body);
     }
 
     /// Returns the next sequence number, which breaks ties between this hub's events.
@@ -126,6 +135,15 @@ impl NetworkCard {
     fn enqueue_message(&mut self, to: HubNo, at: Millis, session: u32, body: SimMessage) {
         let count = self.next_sequence_number();
         self.outbox.push((to, ScheduledEvent { at, from: self.no, count, event: Event::Message { session, body } }));
+    }
+}
+
+impl Session {
+    /// Fixes when a request or answer arrives: later if it must be resent, and never before an earlier one.
+    fn reserve_ordered_arrival(&mut self, earliest: Millis, is_resent: bool) -> Millis {
+        let delay = if is_resent { RESENT_MS } else { 0 };
+        self.last_arrival = self.last_arrival.max(earliest + delay);
+        self.last_arrival
     }
 }
 

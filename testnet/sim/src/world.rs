@@ -302,15 +302,10 @@ impl World {
     /// Delivers outgoing messages and checks the hubs' observations.
     fn deliver_and_check(&mut self) -> Result<(), InvariantViolation> {
         let mut facts = Vec::new();
-        for at in 0..self.hubs.len() {
-            let hub = &mut self.hubs[at];
+        for index in 0..self.hubs.len() {
+            let hub = &mut self.hubs[index];
             facts.extend(hub.facts.drain(..).map(|(at, fact)| (at, hub.no, fact)));
-            let mut outbox = std::mem::take(&mut hub.card.outbox);
-            for (to, scheduled) in outbox.drain(..) {
-                self.hubs[to.index()].agenda.push(scheduled);
-            }
-            // Reuse the allocation.
-            self.hubs[at].card.outbox = outbox;
+            self.deliver_outbox(index);
         }
 
         facts.sort_by_key(|(at, hub, _)| (*at, *hub));
@@ -320,6 +315,17 @@ impl World {
             self.handle_observation(hub, &fact);
         }
         Ok(())
+    }
+
+    /// Moves the outgoing messages of one hub into the event queues of their recipients.
+    fn deliver_outbox(&mut self, sender: usize) {
+        let mut outbox = std::mem::take(&mut self.hubs[sender].card.outbox);
+        for (to, scheduled) in outbox.drain(..) {
+            self.hubs[to.index()].agenda.push(scheduled);
+        }
+
+        // Reuse the allocation.
+        self.hubs[sender].card.outbox = outbox;
     }
 
     fn handle_observation(&mut self, hub: HubNo, fact: &HubObservation) {

@@ -292,14 +292,9 @@ impl FullSizeRun<'_> {
         let growth = memory::max_growth_ratio(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
 
-        // Every honest event is owed to all other honest hubs within the deadline.
         let mut tally = self.traffic.lock_stats();
         let others = self.sites.len() - 1;
-        let in_time = tally.count_timely_deliveries();
-        let owed = tally.expected_deliveries(others);
-        let percent = 100.0 * in_time as f64 / owed as f64;
-        let delivery = format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs());
-        let growth_caveat = if is_memory_judged { "" } else { "; the run is too short to judge" };
+        let (percent, delivery) = summarise_timely_delivery(&tally, others);
 
         let rows = [
             ("published", format_publishes(&tally)),
@@ -308,7 +303,7 @@ impl FullSizeRun<'_> {
             ("latency", format_latency(&mut tally.arrivals)),
             ("converged", format_convergence(converged)),
             ("MiB, median/max", format_memory_samples(samples)),
-            ("memory growth", format!("{growth:.2} at most{growth_caveat}")),
+            ("memory growth", format_memory_growth(growth, is_memory_judged)),
             ("capacity", format_capacity(capacity_per_s, others)),
         ];
 
@@ -359,6 +354,19 @@ fn check_targets(percent: f64, growth: f64, is_memory_judged: bool) -> Result<()
         memory::GROWTH_MAX
     );
     Ok(())
+}
+
+/// Returns the percentage of deliveries among the honest hubs that met the deadline, and a description of it.
+fn summarise_timely_delivery(tally: &DeliveryStats, honest_hubs: usize) -> (f64, String) {
+    let in_time = tally.count_timely_deliveries();
+    let owed = tally.expected_deliveries(honest_hubs);
+    let percent = 100.0 * in_time as f64 / owed as f64;
+    (percent, format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs()))
+}
+
+fn format_memory_growth(growth: f64, is_judged: bool) -> String {
+    let caveat = if is_judged { "" } else { "; the run is too short to judge" };
+    format!("{growth:.2} at most{caveat}")
 }
 
 /// Formats how many events were published, and how many publishes failed.

@@ -191,17 +191,7 @@ impl Console {
         let (url, code) =
             link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
 
-        // The console is plain HTTP on loopback, but the client cannot be built without TLS settings.
-        let tls =
-            ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
-        let tls = tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-        let http = Client::builder()
-            .use_preconfigured_tls(tls)
-            .no_proxy()
-            .redirect(Policy::none())
-            .timeout(DEADLINE)
-            .build()?;
-
+        let http = build_console_client()?;
         let request = http.post(format!("{url}/signin/link")).header(ORIGIN, url).form(&[("code", code)]);
         let response = runtime.block_on(async { request.send().await })?.error_for_status()?;
         let cookies =
@@ -217,6 +207,14 @@ impl Console {
         page.new = page.next_count().await?;
         Ok(page)
     }
+}
+
+/// Builds an HTTP client that does not follow redirects.
+fn build_console_client() -> Result<Client> {
+    // The console is plain HTTP on loopback, but the client cannot be built without TLS settings.
+    let tls = ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    let tls = tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    Ok(Client::builder().use_preconfigured_tls(tls).no_proxy().redirect(Policy::none()).timeout(DEADLINE).build()?)
 }
 
 impl ConsoleEventStream {

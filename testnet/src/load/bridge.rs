@@ -116,23 +116,31 @@ fn read_bridge_peak_mib(side: &Consortium<'_>) -> Result<u64> {
     side.network.pid(BRIDGE).and_then(figures::peak_mib).context("cannot read the hub's memory usage")
 }
 
+/// Returns the median and maximum milliseconds until `far` serves a new object, and until it hides a withdrawn one.
 async fn time_publishes_and_withdrawals(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {
     let mut owner = ControlConnection::connect(owner.site).await?;
     let mut far = ControlConnection::connect(far.site).await?;
+
     let mut served = Vec::new();
     let mut hidden = Vec::new();
     for n in 0..samples {
         let (uuid, event) = fixture::small(&format!("bridged {n}"));
         let withdrawal = json!({ "object": uuid, "class": "error", "reason": "a benchmark" });
-        for (route, body, is_served, times) in
-            [("/v1/publish", event, true, &mut served), ("/v1/withdraw", withdrawal, false, &mut hidden)]
-        {
-            let began = Instant::now();
-            owner.post::<Value>(route, serde_json::to_vec(&body)?).await?;
-            wait_for_served_state(&mut far, &format!("/v1/objects/{uuid}"), is_served).await?;
-            times.push(began.elapsed());
-        }
+        let target = format!("/v1/objects/{uuid}");
+
+        let began = Instant::now();
+        owner.post::<Value>("/v1/publish", serde_json::to_vec(&event)?).await?;
+        wait_for_served_state(&mut far, &target, true).await?;
+        served.push(began.elapsed());
+
+        let began = Instant::now();
+        owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&withdrawal)?).await?;
+        wait_for_served_state(&mut far, &target, false).await?;
+        hidden.push(began.elapsed());
     }
-    let figures = |times: &mut [Duration]| -> Result<_> { Ok([percentile(times, 50)?, percentile(times, 100)?]) };
-    Ok([figures(&mut served)?, figures(&mut hidden)?])
+    Ok([compute_median_and_max_ms(&mut served)?, compute_median_and_max_ms(&mut hidden)?])
+}
+
+fn compute_median_and_max_ms(times: &mut [Duration]) -> Result<[f64; 2]> {
+    Ok([percentile(times, 50)?, percentile(times, 100)?])
 }

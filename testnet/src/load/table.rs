@@ -195,51 +195,53 @@ fn matching_rows(measured: &MatchingBenchResults) -> [Row; 3] {
 }
 
 fn alert_rows(measured: &AlertBenchResults) -> Vec<Row> {
-    let phase = |when: String, phase: &AlertLatencies| {
-        let heading = format!("{} alerts to {} hubs, {when}:", phase.samples, alerts::HUBS - 1);
-        let mut rows = vec![heading_row(heading)];
-        for (what, figures) in [("webhook", phase.webhook_ms), ("console", phase.console_ms)] {
-            for ((name, figure), limit) in ["median", "p99"].iter().zip(figures).zip(phase.stored_ms) {
-                rows.push(comparison_row(
-                    &format!("  last {what}, {name}"),
-                    figure,
-                    " ms",
-                    limit,
-                    "to store an urgent event",
-                ));
-            }
-        }
-        rows
-    };
     let [_, p99] = measured.bulk.webhook_ms;
     let target = comparison_row("an alert to nine hubs during an import, p99", p99, " ms", ALERT_MS_MAX, "at most");
-    let bulk = phase(format!("{} events in bulk", measured.imported), &measured.bulk);
-    [vec![target], phase("idle".to_owned(), &measured.idle), bulk].concat()
+    let bulk = alert_phase_rows(&format!("{} events in bulk", measured.imported), &measured.bulk);
+    [vec![target], alert_phase_rows("idle", &measured.idle), bulk].concat()
 }
 
+/// The alert latencies of one phase, each beside that of an urgent event.
+fn alert_phase_rows(when: &str, phase: &AlertLatencies) -> Vec<Row> {
+    let heading = format!("{} alerts to {} hubs, {when}:", phase.samples, alerts::HUBS - 1);
+    let [stored_median, stored_p99] = phase.stored_ms;
+
+    let mut rows = vec![heading_row(heading)];
+    for (what, [median, p99]) in [("webhook", phase.webhook_ms), ("console", phase.console_ms)] {
+        for (name, figure, baseline) in [("median", median, stored_median), ("p99", p99, stored_p99)] {
+            let label = format!("  last {what}, {name}");
+            rows.push(comparison_row(&label, figure, " ms", baseline, "to store an urgent event"));
+        }
+    }
+    rows
+}
+
+/// Compares the searches at the large size with those at the small one, and with the search for one value.
 fn search_rows(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
     let at_small = format!("at {}", small.events);
-    let heading = heading_row(format!("holding {} events:", large.events));
-    let searches = large.searches.iter().zip(&small.searches).map(|(large, small)| {
-        let note = format!("{at_small}; cold {}", format_amount(large.first_ms, " ms"));
-        comparison_row(&format!("  {}", large.name), large.median_ms, " ms", small.median_ms, &note)
-    });
-    let process = [
-        comparison_row("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
-        comparison_row("    of that, mapped code", large.code_mib as f64, " MiB", small.code_mib as f64, &at_small),
-        comparison_row("  start to first search", large.start_s, " s", small.start_s, &at_small),
-        comparison_row("  stop after the import", large.stop_s, " s", small.stop_s, &at_small),
-    ];
-    let ratios = large.pair_with_single_value_search().map(|(search, one)| {
-        comparison_row(
-            &format!("  {}, beside one value", search.name),
-            search.median_ms,
-            " ms",
-            one.median_ms,
-            "one value",
-        )
-    });
-    std::iter::once(heading).chain(searches).chain(ratios).chain(process).collect()
+    let mut rows = vec![heading_row(format!("holding {} events:", large.events))];
+
+    for (search, baseline) in large.searches.iter().zip(&small.searches) {
+        let note = format!("{at_small}; cold {}", format_amount(search.first_ms, " ms"));
+        rows.push(comparison_row(&format!("  {}", search.name), search.median_ms, " ms", baseline.median_ms, &note));
+    }
+    for (search, one) in large.pair_with_single_value_search() {
+        let label = format!("  {}, beside one value", search.name);
+        rows.push(comparison_row(&label, search.median_ms, " ms", one.median_ms, "one value"));
+    }
+
+    rows.extend(memory_and_restart_rows(small, large, &at_small));
+    rows
+}
+
+/// Compares the hub's memory, start time and stop time at the two sizes.
+fn memory_and_restart_rows(small: &SearchBenchResults, large: &SearchBenchResults, at_small: &str) -> [Row; 4] {
+    [
+        comparison_row("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, at_small),
+        comparison_row("    of that, mapped code", large.code_mib as f64, " MiB", small.code_mib as f64, at_small),
+        comparison_row("  start to first search", large.start_s, " s", small.start_s, at_small),
+        comparison_row("  stop after the import", large.stop_s, " s", small.stop_s, at_small),
+    ]
 }
 
 fn postgres_rows(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec<Row> {

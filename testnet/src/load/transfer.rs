@@ -144,7 +144,7 @@ fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
 }
 
 /// Sizes of data directories, and of the envelopes in them, after a restart, which moves the write-ahead log into tables. That log
-/// has a fixed maximum, so it is no part of the cost of an event.
+/// has a fixed maximum, so it is not part of the cost of an event.
 fn restart_and_measure_disk_usage(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
     let mut sizes = [0.0; 2];
     let mut envelopes = [0.0; 2];

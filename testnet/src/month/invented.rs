@@ -167,25 +167,30 @@ impl DemoDataGenerator<'_> {
     fn generate_stix_bundle(&mut self, campaign: &Campaign) -> Value {
         let now = format_time(self.now);
         let pattern = format!("[domain-name:value = '{}']", self.random_domain(campaign));
-        let mut object = |kind: &str, mut fields: Value| {
-            let common = json!({ "type": kind, "spec_version": "2.1", "id": format!("{kind}--{}", self.random_uuid()),
-                "created": now, "modified": now, "object_marking_refs": [STIX_GREEN] });
-            common.as_object().into_iter().flatten().for_each(|(key, value)| fields[key] = value.clone());
-            fields
-        };
 
-        let malware = object("malware", json!({ "name": campaign.name, "is_family": true }));
-        let indicator = object(
+        let malware = self.generate_stix_object("malware", json!({ "name": campaign.name, "is_family": true }));
+        let indicator = self.generate_stix_object(
             "indicator",
             json!({ "name": "Command server", "pattern": pattern, "pattern_type": "stix", "valid_from": now }),
         );
         let name = format!("{}: analysis of the infrastructure", campaign.name);
-        let report = object(
+        let report = self.generate_stix_object(
             "report",
             json!({ "name": name, "published": now, "object_refs": [malware["id"], indicator["id"]] }),
         );
 
         json!({ "type": "bundle", "id": format!("bundle--{}", self.random_uuid()), "objects": [report, malware, indicator] })
+    }
+
+    /// Completes `fields` to a TLP:GREEN STIX object with a random id.
+    fn generate_stix_object(&mut self, kind: &str, mut fields: Value) -> Value {
+        let now = format_time(self.now);
+        let common = json!({ "type": kind, "spec_version": "2.1", "id": format!("{kind}--{}", self.random_uuid()),
+            "created": now, "modified": now, "object_marking_refs": [STIX_GREEN] });
+        for (key, value) in common.as_object().into_iter().flatten() {
+            fields[key] = value.clone();
+        }
+        fields
     }
 
     fn generate_intelmq_events(&mut self, campaign: &Campaign) -> String {

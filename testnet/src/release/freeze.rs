@@ -61,10 +61,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
 
-    // The run later skips ahead by one ten-minute logging period (slot). Start that far in the past, so that it ends
-    // at the time-stamp authority's real time.
-    let clock = ShiftedClock::create(scratch)?.for_all_programs();
-    clock.set_to(clock.now()? - SLOT_SECONDS)?;
+    let clock = create_clock_one_slot_behind(scratch)?;
     let mut programs = programs.clone();
     programs.clock = Some(clock.clone());
 
@@ -122,17 +119,25 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
 
     // Leave a partner's file that is not yet imported, and a certificate revocation.
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::create_undelivered_transfer(&mut north, root)?);
-    founding::revoke_hub_certificates(
-        &programs,
-        &topology,
-        &founded.consortium,
-        founding::newest_roster_version(&topology)?,
-        "EE",
-    )?;
+    revoke_estonian_certificates(&programs, &topology, &founded.consortium)?;
 
     // Write down what later tests must know about this run, and pack the files.
     write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
     pack_with_dump(&story, &programs, release, root, scratch)
+}
+
+/// Creates a clock that is one ten-minute logging period (slot) in the past. The run later skips a slot, and so ends at
+/// the time-stamp authority's real time.
+fn create_clock_one_slot_behind(scratch: &Path) -> Result<ShiftedClock> {
+    let clock = ShiftedClock::create(scratch)?.for_all_programs();
+    clock.set_to(clock.now()? - SLOT_SECONDS)?;
+    Ok(clock)
+}
+
+/// Revokes the certificates of Estonia's hub under the newest roster.
+fn revoke_estonian_certificates(programs: &Programs, topology: &Topology, consortium: &str) -> Result<()> {
+    let version = founding::newest_roster_version(topology)?;
+    founding::revoke_hub_certificates(programs, topology, consortium, version, "EE").map(drop)
 }
 
 /// Creates a time-stamp authority in `scratch`, and puts its root certificate among the archived files.
@@ -336,21 +341,17 @@ fn submit_through_accounts(hub: &Hub<'_>, variables: &BTreeMap<String, String>) 
     Ok(())
 }
 
+/// Removes what is specific to this machine from `root`, and packs the rest.
 fn pack_archive(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
     replace_in_settings(root, &path, ROOT_PLACEHOLDER)?;
 
-    // Search for the scratch path, also in hexadecimal, which is how database dumps store bytes.
     let scratch = root.parent().unwrap_or(root).to_string_lossy();
-    let spellings = [HEXLOWER.encode(scratch.as_bytes()), scratch.into_owned()];
     for file in audit::files_below(root)? {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        if LEFT_OUT.contains(&name.as_ref()) || name.starts_with("LOG.old") || name.ends_with(".softhsm") {
+        if is_excluded_from_archive(&file) {
             std::fs::remove_file(&file)?;
         } else {
-            let content = String::from_utf8_lossy(&std::fs::read(&file)?).into_owned();
-            let has_path = spellings.iter().any(|path| content.contains(path));
-            ensure!(!has_path, "`{}` holds a path of this machine", file.display());
+            check_file_lacks_path(&file, &scratch)?;
         }
     }
 
@@ -358,4 +359,17 @@ fn pack_archive(root: &Path, archive: &Path) -> Result<()> {
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cJf"]).arg(archive).arg(".");
     // The largest dictionary spans the whole archive, so each leaf and roster is stored once.
     run_expecting_exit_codes(tar.env("XZ_OPT", "-9").current_dir(root), &[0]).map(drop)
+}
+
+fn is_excluded_from_archive(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    LEFT_OUT.contains(&name.as_ref()) || name.starts_with("LOG.old") || name.ends_with(".softhsm")
+}
+
+/// Fails if a file contains `path` as text, or in hexadecimal, which is how database dumps store bytes.
+fn check_file_lacks_path(file: &Path, path: &str) -> Result<()> {
+    let content = String::from_utf8_lossy(&std::fs::read(file)?).into_owned();
+    let has_path = content.contains(&HEXLOWER.encode(path.as_bytes())) || content.contains(path);
+    ensure!(!has_path, "`{}` holds a path of this machine", file.display());
+    Ok(())
 }

@@ -68,7 +68,7 @@ impl Thrift {
     }
 
     /// Reads a value of the type with this number.
-    fn read(kind: u8, input: &mut &[u8]) -> Option<Self> {
+    fn read_value(kind: u8, input: &mut &[u8]) -> Option<Self> {
         Some(match kind {
             // A Boolean field has its value in its type.
             1 | 2 => Self::Number(i64::from(kind == 1)),
@@ -81,7 +81,7 @@ impl Thrift {
             9 => {
                 let header = *input.split_off_first()?;
                 let length = if header >> 4 == 15 { read_varint(input)? } else { u64::from(header >> 4) };
-                Self::List((0..length).map(|_| Self::read(header & 15, input)).collect::<Option<_>>()?)
+                Self::List((0..length).map(|_| Self::read_value(header & 15, input)).collect::<Option<_>>()?)
             }
             12 => Self::read_struct(input)?,
             _ => return None,
@@ -97,7 +97,7 @@ impl Thrift {
                 return Some(Self::Struct(fields));
             }
             id = if header >> 4 == 0 { read_zigzag(input)? } else { id + i64::from(header >> 4) };
-            fields.insert(id, Self::read(header & 15, input)?);
+            fields.insert(id, Self::read_value(header & 15, input)?);
         }
     }
 }

@@ -176,9 +176,7 @@ impl Workspace {
     /// Starts the hub, and waits until it answers; with `signing`, until it may also sign.
     pub(super) fn start(&mut self, signing: bool) -> Result<()> {
         let hub = Hub::new(&self.programs, &self.site);
-        let mut command =
-            hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
-        let mut daemon = Daemon::start(&mut command, &self.site.log_file())?;
+        let mut daemon = self.spawn_hub()?;
         let started = poll_until_some("the hub to start", START_DEADLINE, || match daemon.exit_status()? {
             Some(_) => Ok(Some(false)),
             None => Ok((hub.status()?.gate == "open" || !signing).then_some(true)),
@@ -190,28 +188,39 @@ impl Workspace {
         Ok(())
     }
 
-    /// Kills the starting hub a little later each time, until a kill lands while it serves and indexes. Returns the number of
-    /// kills.
+    /// Kills the starting hub a little later each time, until [`KILLS_WHILE_SERVING`] kills have landed while it
+    /// serves and indexes. Returns the number of kills.
     pub(super) fn interrupt_migration(&self) -> Result<usize> {
-        let hub = Hub::new(&self.programs, &self.site);
         let mut lifetime = FIRST_KILL;
         let mut kills = 0;
         let mut while_serving = 0;
         while while_serving < KILLS_WHILE_SERVING {
-            let mut command =
-                hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
-            let mut daemon = Daemon::start(&mut command, &self.site.log_file())?;
-            std::thread::sleep(lifetime);
-            if daemon.exit_status()?.is_some() || lifetime > START_DEADLINE {
-                bail!("{}", describe_failure(&self.site, "does not start after a kill"));
-            }
-
-            while_serving += usize::from(UnixStream::connect(self.site.control_socket_path()).is_ok());
-            daemon.kill()?;
+            let was_serving = self.start_and_kill_after(lifetime)?;
+            while_serving += usize::from(was_serving);
             lifetime = lifetime.mul_f64(1.25);
             kills += 1;
         }
         Ok(kills)
+    }
+
+    /// Starts the hub and kills it after `lifetime`. Returns whether it was serving by then.
+    fn start_and_kill_after(&self, lifetime: Duration) -> Result<bool> {
+        let mut daemon = self.spawn_hub()?;
+        std::thread::sleep(lifetime);
+        if daemon.exit_status()?.is_some() || lifetime > START_DEADLINE {
+            bail!("{}", describe_failure(&self.site, "does not start after a kill"));
+        }
+
+        let is_serving = UnixStream::connect(self.site.control_socket_path()).is_ok();
+        daemon.kill()?;
+        Ok(is_serving)
+    }
+
+    fn spawn_hub(&self) -> Result<Daemon> {
+        let hub = Hub::new(&self.programs, &self.site);
+        let mut command =
+            hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
+        Daemon::start(&mut command, &self.site.log_file())
     }
 
     pub(super) fn stop(&mut self) -> Result<()> {

@@ -87,13 +87,7 @@ impl Recorder {
         File::create(&export)?;
         File::create(log)?;
 
-        // What counts is the order of writes, not that this recording itself survives a power cut.
-        let file =
-            |name, path: &Path| format!("driver=file,node-name={name},cache.no-flush=on,filename={}", path.display());
-        let mut command = command_killed_with_parent(Path::new(RECORDER));
-        command.args(["--blockdev", &file("disk", disk), "--blockdev", &file("log", log), "--blockdev"]);
-        command.args(["driver=blklogwrites,node-name=recorded,file=disk,log=log,log-sector-size=512", "--export"]);
-        command.arg(format!("type=fuse,id=export,node-name=recorded,writable=on,mountpoint={}", export.display()));
+        let mut command = Self::build_command(disk, log, &export);
         let daemon = Daemon::start(&mut command, &disk.with_extension("recorder.log"))?;
 
         let bytes = disk.metadata()?.len();
@@ -102,6 +96,18 @@ impl Recorder {
         })?;
         let mounted = MountedImage::new(&export, directory)?;
         Ok(Self { mounted, daemon, log: log.to_owned() })
+    }
+
+    /// Builds the command that serves `disk` as the file `export`, and records its writes in `log`.
+    fn build_command(disk: &Path, log: &Path, export: &Path) -> Command {
+        // What counts is the order of writes, not that this recording itself survives a power cut.
+        let file =
+            |name, path: &Path| format!("driver=file,node-name={name},cache.no-flush=on,filename={}", path.display());
+        let mut command = command_killed_with_parent(Path::new(RECORDER));
+        command.args(["--blockdev", &file("disk", disk), "--blockdev", &file("log", log), "--blockdev"]);
+        command.args(["driver=blklogwrites,node-name=recorded,file=disk,log=log,log-sector-size=512", "--export"]);
+        command.arg(format!("type=fuse,id=export,node-name=recorded,writable=on,mountpoint={}", export.display()));
+        command
     }
 
     /// Returns the number of writes and flushes recorded so far, at any time.

@@ -64,12 +64,8 @@ pub(super) fn run_disk_failure_rounds(plan: &Plan<'_>) -> Result<()> {
     let shim = preload::build_library(plan.directory, "failing_disk", SHIM)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("fsync.jsonl"), plan.seed)?;
 
-    // A resumed run keeps the hub's data. A new one starts from a fresh copy.
     let home = plan.directory.join("fsync");
-    if journal.rounds().is_empty() && home.exists() {
-        std::fs::remove_dir_all(&home)?;
-    }
-    subject.prepare_data_directory(subject.site(), &home)?;
+    subject.reset_or_reuse_data_directory(&home, journal.rounds().len())?;
 
     // The replica is the test's own copy of the hub's log, against which each round is checked.
     let mut replica = Replica::new();

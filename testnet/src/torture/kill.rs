@@ -52,12 +52,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("kill.jsonl"), plan.seed)?;
 
-    // A resumed run keeps the hub's data. A new one starts from a fresh copy.
-    let home = plan.directory.join("kill");
-    if journal.rounds().is_empty() && home.exists() {
-        std::fs::remove_dir_all(&home)?;
-    }
-    subject.prepare_data_directory(subject.site(), &home)?;
+    subject.reset_or_reuse_data_directory(&plan.directory.join("kill"), journal.rounds().len())?;
     subject.start_and_time_readiness()?;
 
     // The replica is the test's own copy of the log, against which each restart is checked.

@@ -90,6 +90,14 @@ impl HubUnderTest {
         self.link_data_directory(site, folder)
     }
 
+    /// Puts the hub's data in `folder`. A run that resumes after `finished_rounds` keeps it; a new one starts afresh.
+    pub(crate) fn reset_or_reuse_data_directory(&self, folder: &Path, finished_rounds: usize) -> Result<()> {
+        if finished_rounds == 0 && folder.exists() {
+            std::fs::remove_dir_all(folder)?;
+        }
+        self.prepare_data_directory(self.site(), folder)
+    }
+
     /// Starts the process and does not wait for it.
     pub(crate) fn spawn_without_waiting(&mut self, environment: &[(&str, &OsStr)]) -> Result<()> {
         ensure!(self.daemon.is_none(), "the hub runs already");
@@ -185,14 +193,28 @@ impl HubUnderTest {
     ) -> Result<()> {
         // Leaves that were queued or pending at the crash are signed shortly after the restart.
         poll_until_some("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
-            self.with_connection(async |client| {
-                replica.fetch_and_check_leaves(client).await?;
-                replica.check_observations(observations, until)?;
-                let log = client.get::<Log>("/v1/log?limit=0").await?;
-                Ok((log.signed_size() == Some(log.size)).then_some(()))
-            })
+            self.check_log_against_observations(replica, observations, until)
         })?;
+        self.check_objects_are_served(observations, until)
+    }
 
+    /// Updates `replica`, and checks it against what clients saw up to `until`. Returns `None` while leaves are unsigned.
+    fn check_log_against_observations(
+        &self,
+        replica: &mut Replica,
+        observations: &ClientObservations,
+        until: u64,
+    ) -> Result<Option<()>> {
+        self.with_connection(async |client| {
+            replica.fetch_and_check_leaves(client).await?;
+            replica.check_observations(observations, until)?;
+            let log = client.get::<Log>("/v1/log?limit=0").await?;
+            Ok((log.signed_size() == Some(log.size)).then_some(()))
+        })
+    }
+
+    /// Checks that the hub serves every object acknowledged up to `until`.
+    fn check_objects_are_served(&self, observations: &ClientObservations, until: u64) -> Result<()> {
         self.with_connection(async |client| {
             for promise in observations.promises.iter().filter(|promise| promise.moment <= until) {
                 replica::check_object_is_served(client, promise).await?;

@@ -35,7 +35,8 @@ pub fn saved_at(element: &Value) -> u64 {
     timestamp.as_u64().or_else(|| timestamp.as_str()?.parse().ok()).unwrap_or_default()
 }
 
-/// Stores a new event. Invalid elements are dropped without an error, and tags are attached even if they are marked as deleted.
+/// Returns a new event as MISP stores it. Invalid elements are dropped without an error, and tags are attached even if they are marked
+/// as deleted.
 ///
 /// # Errors
 /// MISP's reason for storing nothing.
@@ -75,22 +76,27 @@ pub fn apply_edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
 /// Merges incoming elements and tags into the stored lists, and replaces the other fields.
 fn merge_fields(stored: &mut Value, incoming: &Value, role: Role) {
     for (key, value) in incoming.as_object().into_iter().flatten() {
-        let mut merged = stored[key].as_array().cloned().unwrap_or_default();
-        stored[key] = match value {
-            Value::Array(members) if ELEMENTS.contains(&key.as_str()) => {
-                members.iter().for_each(|member| edit_member(&mut merged, member, role));
-                merged.into()
+        merge_field(&mut stored[key], key, value, &incoming["type"], role);
+    }
+}
+
+/// Merges the incoming `value` of the field `key` into its `stored` value.
+fn merge_field(stored: &mut Value, key: &str, value: &Value, element_type: &Value, role: Role) {
+    let mut merged = stored.as_array().cloned().unwrap_or_default();
+    match value {
+        Value::Array(members) if ELEMENTS.contains(&key) => {
+            members.iter().for_each(|member| edit_member(&mut merged, member, role));
+            *stored = merged.into();
+        }
+        Value::Array(tags) if key == "Tag" => {
+            if role == Role::Sync {
+                merge_tags(&mut merged, tags);
             }
-            Value::Array(tags) if key == "Tag" => {
-                if role == Role::Sync {
-                    merge_tags(&mut merged, tags);
-                }
-                merged.into()
-            }
-            // The file stays on disk unless an attachment overwrites it.
-            _ if key == "data" && incoming["type"] != "attachment" => stored[key].take(),
-            value => value.clone(),
-        };
+            *stored = merged.into();
+        }
+        // The file stays on disk unless an attachment overwrites it.
+        _ if key == "data" && *element_type != "attachment" => {}
+        _ => stored.clone_from(value),
     }
 }
 
@@ -145,7 +151,7 @@ fn sanitise_new_element(element: &mut Value, role: Role) {
 /// Prepares a pulled event for storing, by lowering its distribution one level. `None` if it has no live content, as MISP then
 /// skips it.
 pub fn prepare_pulled_event(mut event: Value) -> Option<Value> {
-    lower_distribution(&mut event, &|_| true);
+    filter_and_lower_distribution(&mut event, &|_| true);
     has_live_content(&event).then_some(event)
 }
 
@@ -157,12 +163,12 @@ pub fn prepare_event_for_push(mut event: Value) -> Option<Value> {
         return None;
     }
 
-    lower_distribution(&mut event, &may_leave);
+    filter_and_lower_distribution(&mut event, &may_leave);
     event["locked"] = json!(1);
     Some(event)
 }
 
-fn lower_distribution(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
+fn filter_and_lower_distribution(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
     match distribution_level(element).as_str() {
         "2" => element["distribution"] = json!("1"),
         "1" => element["distribution"] = json!("0"),
@@ -171,7 +177,7 @@ fn lower_distribution(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
     for list in ELEMENTS {
         if let Some(members) = element.get_mut(list).and_then(Value::as_array_mut) {
             members.retain(keeps);
-            members.iter_mut().for_each(|member| lower_distribution(member, keeps));
+            members.iter_mut().for_each(|member| filter_and_lower_distribution(member, keeps));
         }
     }
 }

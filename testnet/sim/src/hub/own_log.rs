@@ -5,21 +5,23 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{LeafIndex, NodeHash};
 use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::writer::{Head, LogWriterInput as WriterInput};
 use cresset_protocol::sync::announcement::Announcement;
 
 use super::{DuplicateWriter, Hub, Node, WriterInstance};
 use crate::archive::{BranchNo, ReleasedHead};
-use crate::disk::{JournaledValue, OwnLog, QueuedLeaves};
+use crate::disk::{JournaledValue, Mirror, OwnLog, QueuedLeaves};
 use crate::environment::SimEnvironment;
-use crate::event::{BootNumber, SimMessage};
+use crate::event::{BootNumber, Gossip, SimMessage};
 use crate::founding::HubNo;
 use crate::heartbeat::HeartbeatLeaf;
 use crate::liar::MaliciousHub;
-use crate::log_writer::{LogWriter, SignedFlush, SimWriterAction, SimWriterContext};
+use crate::log_writer::LogWriter;
 use crate::observation::HubObservation;
 use crate::recovery::Recovery;
+use crate::writer_effects::{SignedFlush, SimWriterAction, SimWriterContext};
 
 impl Hub {
     /// Starts the node's writer on what the disk holds.
@@ -82,18 +84,15 @@ impl Hub {
         if !node.writer.as_ref().is_some_and(LogWriter::is_signing_allowed) {
             return;
         }
-        let complete = (0..).map(HubNo).zip(&self.disk.mirrors).filter(|(_, mirror)| mirror.ends_at_signed_head());
+
         // Frozen logs are no longer confirmed.
         let engine = &node.engine;
-        let heads = complete.filter_map(|(log, mirror)| mirror.newest_head(log));
-        let heads = heads.filter(|head| engine.frozen_at(&head.log).is_none());
-        if let Some((entry, beat)) = node.heartbeat.build_next_leaf(no, now, heads, &mut self.random) {
-            let append =
-                |writer: &mut LogWriter, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>| {
-                    writer.append(context, vec![entry], false, Some(beat), actions);
-                };
-            self.with_writer(environment, WriterInstance::Node, append);
-        }
+        let heads = list_complete_mirror_heads(&self.disk.mirrors).filter(|head| engine.frozen_at(&head.log).is_none());
+        let Some((entry, beat)) = node.heartbeat.build_next_leaf(no, now, heads, &mut self.random) else { return };
+
+        self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
+            writer.append(context, vec![entry], false, Some(beat), actions);
+        });
     }
 
     pub(super) fn tick_writer(&mut self, environment: &SimEnvironment, boot: BootNumber) {
@@ -150,7 +149,7 @@ impl Hub {
         }
     }
 
-    /// Asks a peer for what is still missing of the own log.
+    /// Asks a peer for what is still missing of the own log, or finishes the recovery if nothing is.
     fn request_missing_entries(&mut self, environment: &SimEnvironment, from: HubNo) {
         let no = self.no;
         let now = self.now;
@@ -275,21 +274,34 @@ impl Hub {
 
         // Unless the hub forges another history, sending the true announcement is all there is to do.
         let message = self.card.create_gossip(build_announcement(self.no, flush).to_bytes());
-        let other = self.liar.as_ref().and_then(|liar| liar.forge_history(self.no, flush, &mut self.random));
-        let Some(other) = other else { return self.send_gossip_to_peers(environment, None, &message) };
+        match self.liar.as_ref().and_then(|liar| liar.forge_history(self.no, flush, &mut self.random)) {
+            None => self.send_gossip_to_peers(environment, None, &message),
+            Some(forged) => {
+                self.archive_forged_flush(environment, &forged);
+                self.send_conflicting_announcements(environment, &message, &forged);
+            }
+        }
+    }
 
-        // Record the forged history with the simulator, so that its checks know of the fork.
-        let first = LeafIndex(other.before.size().0);
+    /// Records a forged history with the simulator, so that its checks know of the fork.
+    fn archive_forged_flush(&mut self, environment: &SimEnvironment, forged: &SignedFlush) {
+        let first = LeafIndex(forged.before.size().0);
         let forks =
-            environment.archive_and_detect_fork(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
-        let size = other.head.signed.checkpoint.size.0;
-        let leaves = other.entries.len();
-        self.record_observation(HubObservation::Released { size, leaves, forks });
+            environment.archive_and_detect_fork(self.no, first, &forged.entries, ReleasedHead::clone(&forged.head));
+        let size = forged.head.signed.checkpoint.size.0;
+        self.record_observation(HubObservation::Released { size, leaves: forged.entries.len(), forks });
+    }
 
-        // Show each history to half of the peers.
-        let other = self.card.create_gossip(build_announcement(self.no, &other).to_bytes());
-        for (at, peer) in self.card.peers().into_iter().enumerate() {
-            let message = if at % 2 == 0 { &message } else { &other };
+    /// Shows the genuine history to half of the peers, and the forged one to the others.
+    fn send_conflicting_announcements(
+        &mut self,
+        environment: &SimEnvironment,
+        genuine: &Arc<Gossip>,
+        forged: &SignedFlush,
+    ) {
+        let forged = self.card.create_gossip(build_announcement(self.no, forged).to_bytes());
+        for (index, peer) in self.card.peers().into_iter().enumerate() {
+            let message = if index % 2 == 0 { genuine } else { &forged };
             self.send(environment, peer, SimMessage::Gossip(message.clone()));
         }
     }
@@ -358,6 +370,12 @@ impl Hub {
         self.disk.own.sync();
         signed
     }
+}
+
+/// Lists the head of each mirror that ends exactly at a signed head.
+fn list_complete_mirror_heads(mirrors: &[Mirror]) -> impl Iterator<Item = LogHead> + '_ {
+    let complete = (0..).map(HubNo).zip(mirrors).filter(|(_, mirror)| mirror.ends_at_signed_head());
+    complete.filter_map(|(log, mirror)| mirror.newest_head(log))
 }
 
 /// Rebuilds the queue from the unsigned leaves that are not among `recovered_leaves`.

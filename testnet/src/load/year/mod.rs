@@ -45,33 +45,47 @@ pub(super) fn run_selected_stages(
     options: &Options,
     results: &mut Vec<YearBenchResults>,
 ) -> Result<()> {
-    // Naming no stages selects them all.
-    let is_wanted = |stage: &YearStage| options.stages.is_empty() || options.stages.contains(stage);
-
-    // Start two hubs, run the selected `stages` with all sizes divided by `divisor`, and stop the hubs.
-    let mut run_stages = |topology: &Topology, stages: &[YearStage], divisor| -> Result<()> {
-        let mut pair = HubPair::start(runtime, programs, topology)?;
-        for stage in stages.iter().copied().filter(is_wanted) {
-            results.push(run_stage(story, &mut pair, stage, options, divisor)?);
-        }
-        pair.network.stop_all()?;
-        Ok(())
-    };
-
     // A resumed run reuses the hubs of an earlier one, at full size.
     if let Some(earlier_run) = &options.resume {
-        return run_stages(&Topology::load(earlier_run)?, &GROUPS.concat(), 1);
+        let topology = Topology::load(earlier_run)?;
+        let pair = HubPair::start(runtime, programs, &topology)?;
+        return run_stages_then_stop(story, pair, &GROUPS.concat(), options, 1, results);
     }
 
     // A first pass at a tenth of the sizes shows how each cost grows.
     let divisors: &[usize] = if options.skip_tenth { &[1] } else { &[10, 1] };
     for divisor in divisors {
-        for group in GROUPS.into_iter().filter(|group| group.iter().any(is_wanted)) {
-            let topology = recreate_empty_consortium(programs, directory)?;
-            run_stages(&topology, group, *divisor)?;
+        for group in GROUPS {
+            if group.iter().any(|stage| is_stage_selected(options, *stage)) {
+                let topology = recreate_empty_consortium(programs, directory)?;
+                let pair = HubPair::start(runtime, programs, &topology)?;
+                run_stages_then_stop(story, pair, group, options, *divisor, results)?;
+            }
         }
     }
     Ok(())
+}
+
+/// Naming no stages selects them all.
+fn is_stage_selected(options: &Options, stage: YearStage) -> bool {
+    options.stages.is_empty() || options.stages.contains(&stage)
+}
+
+/// Runs those of `stages` that are selected, with all sizes divided by `divisor`, and stops the hubs.
+fn run_stages_then_stop(
+    story: &StepReporter,
+    mut pair: HubPair<'_>,
+    stages: &[YearStage],
+    options: &Options,
+    divisor: usize,
+    results: &mut Vec<YearBenchResults>,
+) -> Result<()> {
+    for &stage in stages {
+        if is_stage_selected(options, stage) {
+            results.push(run_stage(story, &mut pair, stage, options, divisor)?);
+        }
+    }
+    pair.network.stop_all()
 }
 
 /// Replaces what `directory` holds by two empty hubs. Cleaning up only here leaves the last pool for profiling.
