@@ -88,7 +88,7 @@ pub fn render_held_content(answer: &HeldContentResponse) -> String {
     let requests = answer.sources.iter().map(|source| {
         let lines: Vec<String> = source.request.lines().map(escape_untrusted).collect();
         let name = if source.source.is_empty() { "its source" } else { &source.source };
-        format!("\n---- to send to {name} ----\n{}\n", lines.join("\n"))
+        format!("\n---- to send to {} ----\n{}\n", escape_untrusted(name), lines.join("\n"))
     });
     format!("{}{}", render_held_table(answer), requests.collect::<String>())
 }
