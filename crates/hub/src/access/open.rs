@@ -19,11 +19,12 @@
 //! # Invariants
 //!
 //! - Only this module can build an [`AuthorisedView`], and only by applying a grant.
-//! - Every read asks the policy engine; the cache holds profiles, not grants. The one exception is an
+//! - Every read asks the policy engine that was in force when the reader was made.
+//!   The cache holds profiles, not grants. The one exception is an
 //!   [author](Reader::unredacted_if_author) who reads their own local document, without policy, output limits or assets.
 //!   The caller must establish authorship, and an assistant is never an author.
 //! - The output and the assets can only narrow what policy permits. Internal callers can lift the assets or the PAP check
-//!   (`ignoring_assets`, `without_pap`), and must then check the result before they serve it.
+//!   (`ignoring_assets`, `ignoring_pap`), and must then check the result before they serve it.
 //! - An object that policy hides is not opened, unless its summary is missing and must be computed first.
 //! - If any visible unit must be anonymous, the whole object is.
 //!

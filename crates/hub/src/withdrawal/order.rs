@@ -25,7 +25,7 @@
 //! - An object of another hub, one that is only on hold, and one that was never published here.
 //! - A direct view whose private record (its opening) is lost. This stops the request before the local copies are hidden;
 //!   cancelled holds and leaves that are already logged stay.
-//! - Any withdrawal while the log cannot store leaves. A log that merely cannot sign accepts it, and signs later.
+//! - A new withdrawal while the log cannot store leaves. A log that merely cannot sign accepts it, and signs later.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -9,6 +9,7 @@
 //! 2. **Plan.** Each object is parsed into marked units, and policy decides which hub gets which of them: its *view*. Refuses the
 //!    whole document
 //!    - if it does not parse, is classified, exceeds a limit of size, or names an unknown recipient;
+//!    - if it has an unknown retention class, or a retention tag on only part of an object;
 //!    - if an input that the caller names (an object that this one is derived from) is unknown, withdrawn or marked more strictly;
 //!    - if a saved plan no longer gives the same result;
 //!    - if this hub is not in the roster, or the policy that the roster names is not in force.
@@ -22,7 +23,9 @@
 //!    - that belongs to another hub or came by transfer;
 //!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
 //!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
-//!    - if releases are halted and it has recipients, or the log accepts nothing (a suspension only delays delivery);
+//!    - if the log accepts nothing;
+//!    - if it has recipients, and releases are stopped or the roster lists this hub as suspended, removed or left (one
+//!      officer's temporary suspension only delays delivery);
 //!    - if the roster or the policy has changed since planning, or a recipient was blocked.
 //!
 //! # Invariants
@@ -31,8 +34,8 @@
 //! - A version has one content. Publishing it again to the same hubs is harmless.
 //! - A new version supersedes the earlier ones, also for hubs that may not have it.
 //! - In a commit, a refused object releases nothing and does not block the document's other objects. Before a hold,
-//!   only content, inputs, destroy-by time, approval, quality and the window's length are checked, and one failure refuses the
-//!   whole document. A document that releases nothing is never held.
+//!   only content, inputs, destroy-by time, approval, quality, the window's length and room in the queue are checked, and
+//!   one failure refuses the whole document. A document that releases nothing is never held.
 //! - A version that is refused for erased content, but states a stricter TLP on an existing unit with a UUID, still has
 //!   the served version withdrawn. Its other restrictions take effect only when it is published without that content.
 
