@@ -168,21 +168,21 @@ struct FlipTestArgs {
 }
 
 impl Cli {
-    pub(crate) fn run(self) -> Result<u8> {
+    pub(crate) fn run_subcommand(self) -> Result<u8> {
         match self.command {
-            Command::Replay(args) => args.run(self.json),
-            Command::Watch(args) => args.run(self.json),
-            Command::Releases(args) => args.run(self.json),
-            Command::Journey(args) => args.run(self.json),
+            Command::Replay(args) => args.replay_and_write_reports(self.json),
+            Command::Watch(args) => args.watch_inboxes(self.json),
+            Command::Releases(args) => args.run_releases_query(self.json),
+            Command::Journey(args) => args.run_journey_query(self.json),
             Command::Transfers(args) => args.run_query_for_period(AuditQuery::Transfers, self.json),
-            Command::Matches(args) => args.run(self.json),
+            Command::Matches(args) => args.run_matches_query(self.json),
             Command::Members(args) => args.run_query_for_period(AuditQuery::Members, self.json),
-            Command::Policies(args) => args.run(self.json),
-            Command::Timestamps(args) => args.run(self.json),
-            Command::Tiles(args) => args.run(self.json),
+            Command::Policies(args) => args.run_policies_query(self.json),
+            Command::Timestamps(args) => args.verify_and_print_result(self.json),
+            Command::Tiles(args) => args.verify_and_print_result(self.json),
             Command::Keys(args) => args.print_log_keys(self.json),
-            Command::Evidence(ForkEvidenceCommand::Verify(args)) => args.run(self.json),
-            Command::FlipTest(args) => args.run(),
+            Command::Evidence(ForkEvidenceCommand::Verify(args)) => args.verify_and_print_evidence(self.json),
+            Command::FlipTest(args) => args.run_flip_test(),
         }
     }
 }
@@ -197,7 +197,7 @@ impl LogKeysArgs {
 }
 
 impl EvidenceVerifyArgs {
-    fn run(self, json: bool) -> Result<u8> {
+    fn verify_and_print_evidence(self, json: bool) -> Result<u8> {
         let chain = self.rosters.load_verified_roster_chain()?;
         let bytes = read_limited(&self.file, SHARE_BYTES_MAX)?;
         let report = evidence::verify(&bytes, &chain);
@@ -213,7 +213,7 @@ impl EvidenceVerifyArgs {
 }
 
 impl FlipTestArgs {
-    fn run(self) -> Result<u8> {
+    fn run_flip_test(self) -> Result<u8> {
         let request = self.terms.build_request(Vec::new())?;
         let mut once = |source: &dyn BundleSource| -> Report {
             replay(&ReplayRequest {

@@ -27,7 +27,7 @@ pub(crate) fn check_coverage(
 ) {
     for (log, origin) in &cx.scope.logs {
         // Hubs mirror each other's logs, so there may be several copies. The longest shows how far the log goes.
-        let Some(longest) = replicas.longest(log) else {
+        let Some(longest) = replicas.find_longest_replica(log) else {
             findings.of_bundle(Verdict::Incomplete, format!("log {origin} is in scope, and no bundle has it"));
             continue;
         };
@@ -232,7 +232,7 @@ fn describe_short_replicas(
     for (log, &confirmed_size) in &replay.records.reported_sizes {
         // A copy in any export will do. If there is none, zero entries are available.
         let needed = required_replica_size(log, confirmed_size, replays);
-        let available = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
+        let available = replicas.find_longest_replica(log).map_or(0, |replica| replica.listed.size.0);
         if available >= needed {
             continue;
         }

@@ -234,7 +234,7 @@ impl RetainedLogRecords {
     }
 
     /// Discards the data of leaves from index `size` on, because no valid checkpoint covers them.
-    pub(crate) fn truncate(&mut self, size: u64) {
+    pub(crate) fn discard_unsigned_records(&mut self, size: u64) {
         self.releases.retain(|release| release.leaf < size);
         self.events.values_mut().for_each(|events| events.retain(|event| event.leaf < size));
     }

@@ -36,19 +36,19 @@ impl Findings {
     /// Adds a finding about a bundle or the consortium as a whole.
     pub fn of_bundle(&mut self, verdict: Verdict, message: impl Into<String>) {
         self.bundles = self.bundles.max(Some(verdict));
-        self.push(verdict, None, None, message.into());
+        self.push_or_count_omitted(verdict, None, None, message.into());
     }
 
     /// Adds a finding about a log.
     pub fn of_log(&mut self, verdict: Verdict, log: &LogId, message: impl Into<String>) {
         self.worsen_log_verdict(verdict, log);
-        self.push(verdict, Some(log), None, message.into());
+        self.push_or_count_omitted(verdict, Some(log), None, message.into());
     }
 
     /// Adds a finding about a leaf.
     pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, message: impl Into<String>) {
         self.worsen_log_verdict(verdict, log);
-        self.push(verdict, Some(log), Some(index), message.into());
+        self.push_or_count_omitted(verdict, Some(log), Some(index), message.into());
     }
 
     /// Applies `verdict` to the overall result, even if the affected log is not in scope.
@@ -81,7 +81,7 @@ impl Findings {
         *worst = verdict.max(*worst);
     }
 
-    fn push(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
+    fn push_or_count_omitted(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
         if self.list.len() >= FINDINGS_MAX {
             self.omitted += 1;
             return;

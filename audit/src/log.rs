@@ -53,7 +53,7 @@ pub(crate) fn replay_log<'a>(
     listed: &BundledLog,
     accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
-    match LogReplayer::start(cx, bundle, listed, accumulator).and_then(|replay| replay.replay_all_leaves(accumulator)) {
+    match LogReplayer::from_verified_manifest(cx, bundle, listed, accumulator).and_then(|replay| replay.replay_all_leaves(accumulator)) {
         Ok(replay) => Some(replay),
         Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
             accumulator.findings.of_log(fault.verdict(), &listed.log, format_error(&fault));
@@ -86,7 +86,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     /// Prepares to verify (replay) one log of a hub's export, entry by entry. A log's first entry is its manifest,
     /// which states the log's identity and keys. Fails if that is unreadable, or contradicts the export's own
     /// description of the log (`listed`) or the consortium's member list.
-    fn start(
+    fn from_verified_manifest(
         cx: &'c ReplayContext<'a>,
         bundle: &'a Bundle<'a>,
         listed: &BundledLog,
@@ -163,7 +163,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
 
         // Take each entry both decoded, for checking, and as raw bytes, for hashing.
         for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
-            self.tree.append(raw)?;
+            self.tree.append_leaf_and_verify_tiles(raw)?;
             self.verify_reached_checkpoints(checkpoints)?;
 
             // `position` counts within this file, and `index` within the whole log.
@@ -202,7 +202,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             listed: self.listed,
             owner: self.owner,
             keys,
-            root: self.tree.root()?,
+            root: self.tree.compute_root()?,
             checkpoints: self.checkpoints,
             newest: checkpoint.timestamp,
             newest_anywhere: checkpoint.timestamp,
@@ -253,7 +253,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         };
 
         // What was signed must be the Merkle tree that we rebuilt from the log's entries.
-        if signed.checkpoint.size.0 != self.tree.size() || signed.checkpoint.root != self.tree.root()? {
+        if signed.checkpoint.size.0 != self.tree.size() || signed.checkpoint.root != self.tree.compute_root()? {
             return Err(LogReplayError::Root(path.to_owned()));
         }
 

@@ -40,7 +40,7 @@ impl HubNameTable {
     /// Like [`Self::short_name`], but with the country's full name.
     pub(crate) fn long_name(&self, hub: &HubId) -> &str {
         let short = self.short_name(hub);
-        cresset_cli::country::name(short).unwrap_or(short)
+        cresset_cli::country::look_up_name(short).unwrap_or(short)
     }
 
     pub(crate) fn domain(&self, hub: &HubId) -> &str {

@@ -110,7 +110,7 @@ pub fn examine_across(
     };
 
     // Sort the bundles by consortium. Each side needs the other's member lists to verify what it imported.
-    let mut home = ConsortiumBundles::new(consortium, bundles, accumulator);
+    let mut home = ConsortiumBundles::load_and_verify_rosters(consortium, bundles, accumulator);
     let mut partner_sides = home.group_partner_bundles(partner_bundles, &partners.consortia);
     home.distribute_roster_chains(&mut partner_sides, &partners.rosters);
 
@@ -137,7 +137,7 @@ struct ConsortiumBundles<'s> {
 }
 
 impl<'s> ConsortiumBundles<'s> {
-    fn new(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
+    fn load_and_verify_rosters(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
         let chain = verify_and_select_longest_chain(&bundles, &consortium, &mut accumulator.findings);
         let mut agreements = PartnerAgreements::from_chain(chain.as_ref());
         agreements.load_partner_roster_chains(&bundles, &mut accumulator.findings);
@@ -155,7 +155,7 @@ impl<'s> ConsortiumBundles<'s> {
         for (id, bundles) in by_consortium {
             let is_known = named.contains(&id) || self.agreements.entries().any(|partner| partner.consortium == id);
             if is_known && id != self.consortium {
-                sides.push(Self::new(id, bundles, ReplayAccumulator::default()));
+                sides.push(Self::load_and_verify_rosters(id, bundles, ReplayAccumulator::default()));
             } else {
                 let message = format!(
                     "a partner's bundle is of consortium {id}, which no roster lists as a partner: check the bundle, or name that \
@@ -243,7 +243,7 @@ fn replay_consortium(
     let cx = ReplayContext {
         consortium,
         policies: load_policies(&bundles, &mut accumulator.findings),
-        suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut accumulator.findings),
+        suspensions: Suspensions::read_and_verify(&bundles, chain.as_ref(), &mut accumulator.findings),
         scope: AuditScope::select_logs(request, &bundles, chain.as_ref(), &mut accumulator.findings),
         signatures: verify_bundle_signatures(&bundles, chain.as_ref(), &mut accumulator.findings),
         concerning: resolve_concerned_hubs(options, chain.as_ref(), &mut accumulator.findings),
@@ -252,7 +252,7 @@ fn replay_consortium(
 
         // The logs whose private records we have, because their owner exported them.
         opened: bundles.iter().filter_map(Bundle::find_proven_own_log).map(|listed| listed.log).collect(),
-        trees: replicas.trees(),
+        trees: replicas.open_longest_trees(),
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
         keep: options.keep,

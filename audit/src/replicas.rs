@@ -19,7 +19,7 @@ pub(crate) struct Replica<'b> {
 }
 
 impl<'b> Replica<'b> {
-    fn tree(&self) -> ReplayedTree<'b> {
+    fn open_tree(&self) -> ReplayedTree<'b> {
         ReplayedTree::new(self.bundle, self.listed.log, self.listed.size)
     }
 
@@ -49,12 +49,12 @@ impl<'b> Replicas<'b> {
         self.0.values().filter_map(|replicas| replicas.first())
     }
 
-    pub(crate) fn longest(&self, log: &LogId) -> Option<&Replica<'b>> {
+    pub(crate) fn find_longest_replica(&self, log: &LogId) -> Option<&Replica<'b>> {
         self.0.get(log)?.iter().max_by_key(|replica| replica.listed.size)
     }
 
-    pub(crate) fn trees(&self) -> BTreeMap<LogId, ReplayedTree<'b>> {
-        self.0.keys().filter_map(|log| Some((*log, self.longest(log)?.tree()))).collect()
+    pub(crate) fn open_longest_trees(&self) -> BTreeMap<LogId, ReplayedTree<'b>> {
+        self.0.keys().filter_map(|log| Some((*log, self.find_longest_replica(log)?.open_tree()))).collect()
     }
 
     /// Replays every replica. Returns the result for each primary, merged with newer confirmations from the other replicas.

@@ -41,7 +41,7 @@ impl<'a> TreeBuilder<'a> {
     }
 
     /// Appends a leaf and returns its hash. If that completes a tile, compares it with the stored tile.
-    pub(crate) fn append(&mut self, leaf: &[u8]) -> Result<NodeHash, TreeReplayError> {
+    pub(crate) fn append_leaf_and_verify_tiles(&mut self, leaf: &[u8]) -> Result<NodeHash, TreeReplayError> {
         let hash = leaf_hash(leaf);
         self.open.append(hash);
         if let Some(row) = self.rows.first_mut() {
@@ -57,7 +57,7 @@ impl<'a> TreeBuilder<'a> {
         Ok(hash)
     }
 
-    pub(crate) fn root(&self) -> Result<NodeHash, TreeReplayError> {
+    pub(crate) fn compute_root(&self) -> Result<NodeHash, TreeReplayError> {
         let hashes = [self.complete.hashes(), self.open.hashes()].concat();
         Ok(Frontier::from_parts(TreeSize(self.size()), hashes)?.root())
     }

@@ -103,7 +103,7 @@ impl TransferRecords {
     }
 
     /// Discards the data of leaves from index `size` on, because no valid checkpoint covers them.
-    pub(crate) fn truncate(&mut self, size: u64) {
+    pub(crate) fn discard_unsigned_records(&mut self, size: u64) {
         self.exports.retain(|export| export.leaf < size);
         self.imports.retain(|_, import| import.leaf < size);
     }

@@ -20,7 +20,7 @@ pub(crate) struct PermittedView {
 }
 
 impl PermittedView {
-    fn from_table(table: &ReleaseAudit) -> Vec<Self> {
+    fn list_from_decision_table(table: &ReleaseAudit) -> Vec<Self> {
         let view = |classes: Vec<u32>, hubs: Vec<HubId>| {
             let markings = classes.iter().filter_map(|class| table.classes.get(*class as usize));
             let (tlp, pap) =
@@ -52,7 +52,7 @@ pub(crate) struct OpenRelease {
 
 impl OpenRelease {
     pub(crate) fn new(index: LeafIndex, share: ReleaseShare, table: Option<&ReleaseAudit>) -> Self {
-        Self { index, share, views: table.map(PermittedView::from_table), published: 0, direct: 0 }
+        Self { index, share, views: table.map(PermittedView::list_from_decision_table), published: 0, direct: 0 }
     }
 
     /// Counts one PUBLISH and returns the permitted views that it matches. Empty if the decision table is missing.

@@ -215,7 +215,7 @@ impl Default for MetricsConfig {
 
 impl Config {
     /// Checks that the console and the API identify users in the same way.
-    pub(crate) fn check_same_provider(&self) -> Result<(), cresset_console::OpenError> {
+    pub(crate) fn check_same_oidc_provider(&self) -> Result<(), cresset_console::OpenError> {
         if let (Some(console), Some(api)) = (&self.console.oidc, &self.national.oidc)
             && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
         {
@@ -307,7 +307,7 @@ impl Config {
         toml::from_str(text)
     }
 
-    pub(crate) fn misp_and_feed_connector_configs(&self) -> Vec<ConnectorConfig> {
+    pub(crate) fn collect_misp_connector_configs(&self) -> Vec<ConnectorConfig> {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
@@ -327,7 +327,7 @@ impl Config {
     }
 
     pub(crate) fn attachments_dir(&self) -> PathBuf {
-        self.attachments.directory_in(&self.hub.data_dir)
+        self.attachments.resolve_directory(&self.hub.data_dir)
     }
 
     pub(crate) fn load_detectors(&self) -> Result<Detectors, ConfigError> {

@@ -312,7 +312,7 @@ async fn a_plan_is_forgotten_when_it_expires_or_a_data_subject_is_erased() {
     let erased = operator.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     let kept = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
     let needle = SubjectValueMatcher::new("host1-0.example.org").unwrap();
-    bench.hub.node.pending.search(&needle, &mut |_| Ok(true)).unwrap();
+    bench.hub.node.pending.search_and_erase_selected(&needle, &mut |_| Ok(true)).unwrap();
     assert_eq!([operator.get(&erased).await.status, operator.get(&kept).await.status], [404, 200]);
     bench.hub.pass(8 * 3_600);
     assert_eq!(operator.get(&kept).await.status, StatusCode::NOT_FOUND);
@@ -359,7 +359,7 @@ async fn the_sites_page_says_who_declared_and_who_refused() {
         json!({ "order": "declare", "sites": ["bank.example"], "reason": "a bank" }),
         json!({ "order": "refuse", "hub": "EE", "reason": "too many" }),
     ] {
-        bench.hub.node.control.sites.apply_change(OPERATOR, serde_json::from_value(request).unwrap()).unwrap();
+        bench.hub.node.control.sites.apply_and_record_change(OPERATOR, serde_json::from_value(request).unwrap()).unwrap();
     }
     let page = person.get("/sites").await.text();
     for expected in

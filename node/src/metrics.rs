@@ -26,21 +26,21 @@ const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
     register_unlabelled_gauges(&mut registry, figures);
-    register_throughput(&mut registry, figures);
-    register_peers(&mut registry, figures);
+    register_throughput_metrics(&mut registry, figures);
+    register_peer_gauges(&mut registry, figures);
     register_peer_log_gauges(&mut registry, figures);
-    register_failures(&mut registry, figures);
-    register_deadlines(&mut registry, &figures.deadlines);
-    register_targets(&mut registry, &figures.targets);
-    register_attachments(&mut registry, &figures.attachments);
-    transfers::register_transfers(&mut registry, &figures.transfers);
+    register_failure_metrics(&mut registry, figures);
+    register_deadline_gauges(&mut registry, &figures.deadlines);
+    register_connector_gauges(&mut registry, &figures.targets);
+    register_attachment_metrics(&mut registry, &figures.attachments);
+    transfers::register_transfer_metrics(&mut registry, &figures.transfers);
 
     let mut text = String::new();
     encode(&mut text, &registry)?;
     Ok(text)
 }
 
-fn register_throughput(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+fn register_throughput_metrics(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     for (name, help, value) in [
         ("objects_received", "Objects received from other hubs since the start", figures.received),
         ("store_written_rows", "Rows put into the database or deleted since the start", figures.store.rows_written),
@@ -55,7 +55,7 @@ fn register_throughput(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     registry.register("checkpoint_sign_seconds", "Time that the token took for the last checkpoint", sign);
 }
 
-fn register_peers(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+fn register_peer_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     let [up, mirrored, barred] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (domain, connected, leaves) in &figures.peers {
         let peer = vec![("peer", domain.clone())];
@@ -81,7 +81,7 @@ fn register_peer_log_gauges(registry: &mut Registry, figures: &HubMetricsSnapsho
 
 /// Adds Prometheus metrics for three kinds of failure, each with a `reason` label. The registry is built anew for
 /// each scrape from the snapshot in `figures`, so counters start at zero and are raised to their current totals.
-fn register_failures(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+fn register_failure_metrics(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     // Objects that arrived, but that this hub did not accept.
     let not_taken = Family::<Labels, Counter>::default();
     for (reason, count) in &figures.not_taken {
@@ -222,7 +222,7 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
     );
 }
 
-fn register_deadlines(registry: &mut Registry, deadlines: &[(DeadlineLevel, Deadline)]) {
+fn register_deadline_gauges(registry: &mut Registry, deadlines: &[(DeadlineLevel, Deadline)]) {
     let [dates, levels] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (level, deadline) in deadlines {
         let labels = vec![("kind", deadline.kind.code()), ("subject", deadline.subject.clone())];
@@ -237,7 +237,7 @@ fn register_deadlines(registry: &mut Registry, deadlines: &[(DeadlineLevel, Dead
     );
 }
 
-fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
+fn register_connector_gauges(registry: &mut Registry, targets: &[TargetStatus]) {
     let [failing, backlog, last_success] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for status in targets {
         let target = vec![("kind", status.kind.clone()), ("name", status.name.clone())];
@@ -259,7 +259,7 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
     );
 }
 
-fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::AttachmentMetrics) {
+fn register_attachment_metrics(registry: &mut Registry, figures: &cresset_attachments::AttachmentMetrics) {
     let cresset_attachments::AttachmentMetrics { served_bytes, fetched_bytes, bad_chunks, evicted, .. } = *figures;
     for (name, help, value) in [
         ("attachments_own_bytes", "Disk space used by own attachments and uploads", figures.own_bytes),

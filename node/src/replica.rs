@@ -88,7 +88,7 @@ impl ReplicaView {
         let accounts = Arc::new(Accounts::open(backend.national_directory(&config.hub))?);
         let node = Node::open_read_only(config, backend, keys)?;
         let view = Self {
-            features: open_features(config, &node, accounts)?,
+            features: open_features_without_connectors(config, &node, accounts)?,
             node,
             replica,
             membership,
@@ -128,7 +128,7 @@ impl ReplicaView {
     fn refresh(&self) {
         let mut logged = self.refreshing.lock();
         let complete_at = Instant::now().checked_sub(self.replica.lag());
-        let error = self.reload().err().map(|error| error.to_string());
+        let error = self.reload_changed_state().err().map(|error| error.to_string());
         if error != *logged
             && let Some(error) = &error
         {
@@ -145,7 +145,7 @@ impl ReplicaView {
         *logged = error;
     }
 
-    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
+    fn reload_changed_state(&self) -> Result<(), Box<dyn std::error::Error>> {
         if self.pending.drafts.swap(false, Ordering::SeqCst) {
             self.node.contributions.queue.drop_cached_index();
             self.node.submissions.invalidate_index();
@@ -209,7 +209,7 @@ impl ReplicaOpenError {
 }
 
 /// Opens the features without their outbound connectors, which only the writer runs.
-fn open_features(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Features, FeatureError> {
+fn open_features_without_connectors(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Features, FeatureError> {
     let folder = node.services.backend.national_directory(&config.hub);
     let config = Config {
         csaf: Vec::new(),

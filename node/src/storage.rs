@@ -33,7 +33,7 @@ pub(crate) fn configure_postgres(config: &HubConfig) -> Result<Postgres, Storage
 }
 
 /// The databases if the hub runs on them, `None` if it runs on this disk. Refuses a data directory that contradicts the setting.
-pub(crate) fn postgres_if_selected(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
+pub(crate) fn configure_postgres_if_selected(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
     match config.storage.backend {
         BackendKind::Embedded if files::marker_path(config).exists() => {
             Err(StorageError::Migrated(files::marker_path(config)))
@@ -45,7 +45,7 @@ pub(crate) fn postgres_if_selected(config: &HubConfig) -> Result<Option<Postgres
 }
 
 /// Becomes the writer, or returns `None` while another process is. A hub that was enrolled on this disk moves into an empty database.
-pub(crate) fn try_acquire_writer(
+pub(crate) fn try_acquire_lease_and_initialise(
     postgres: &Postgres,
     config: &HubConfig,
 ) -> Result<Option<StorageBackend>, StorageError> {
@@ -61,15 +61,15 @@ pub(crate) fn acquire_lease(config: &HubConfig) -> Result<Lease, StorageError> {
 
 /// The back end for a command that works while the hub is stopped.
 pub(crate) fn open_for_writing(config: &HubConfig) -> Result<StorageBackend, StorageError> {
-    match postgres_if_selected(config)? {
+    match configure_postgres_if_selected(config)? {
         None => Ok(StorageBackend::Embedded),
-        Some(postgres) => try_acquire_writer(&postgres, config)?.ok_or(StorageError::WriterRuns),
+        Some(postgres) => try_acquire_lease_and_initialise(&postgres, config)?.ok_or(StorageError::WriterRuns),
     }
 }
 
 /// Where the hub's files are now, for a command that only reads them.
 pub(crate) fn open_for_reading(config: &HubConfig) -> Result<StorageBackend, StorageError> {
-    let Some(postgres) = postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
+    let Some(postgres) = configure_postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
     let backend = match postgres.follow(ReadFrom::Primary) {
         Err(PostgresError::Empty { .. }) => return Ok(StorageBackend::Embedded),
         replica => StorageBackend::Replica(replica?),
@@ -82,7 +82,7 @@ pub(crate) fn check_and_describe_databases(config: &HubConfig) -> Result<Vec<Str
     let describe = |DatabaseStatus { name, primary, version, standbys, .. }: DatabaseStatus| {
         format!("`{name}` on PostgreSQL {version}, primary {primary}, {standbys} standbys connected")
     };
-    let Some(postgres) = postgres_if_selected(config)? else { return Ok(Vec::new()) };
+    let Some(postgres) = configure_postgres_if_selected(config)? else { return Ok(Vec::new()) };
     Ok(postgres.check()?.into_iter().map(describe).collect())
 }
 

@@ -56,7 +56,7 @@ impl<'a> MakeWriter<'a> for EscapedStderr {
 impl Write for EscapedStderr {
     /// The subscriber writes each event with one call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().lock().write_all(&escape_log_line(line))?;
+        io::stderr().lock().write_all(&annotate_and_escape_log_line(line))?;
         Ok(line.len())
     }
 
@@ -65,7 +65,7 @@ impl Write for EscapedStderr {
     }
 }
 
-fn escape_log_line(line: &[u8]) -> Vec<u8> {
+fn annotate_and_escape_log_line(line: &[u8]) -> Vec<u8> {
     let (content, end): (_, &[u8]) = match line.strip_suffix(b"\n") {
         Some(content) => (content, b"\n"),
         None => (line, b""),
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_peer_cannot_forge_a_line_or_drive_the_terminal() {
-        assert_eq!(escape_log_line(b"reason=\x1b[2J\nERROR forged\n"), b"reason=\\u{1b}[2J\\u{a}ERROR forged\n");
-        assert_eq!(escape_log_line("grüße\n".as_bytes()), "grüße\n".as_bytes());
+        assert_eq!(annotate_and_escape_log_line(b"reason=\x1b[2J\nERROR forged\n"), b"reason=\\u{1b}[2J\\u{a}ERROR forged\n");
+        assert_eq!(annotate_and_escape_log_line("grüße\n".as_bytes()), "grüße\n".as_bytes());
     }
 }

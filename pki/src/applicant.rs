@@ -52,7 +52,7 @@ impl Applicant {
         }
     }
 
-    pub(crate) fn name(&self) -> String {
+    pub(crate) fn display_name(&self) -> String {
         match self {
             Self::Hub(request) => format!("{} ({})", request.body().domain, request.body().country),
             Self::Associate(request) => format!("`{}` ({})", request.request().name, request.request().role.word()),

@@ -63,8 +63,8 @@ impl<'a> AuthorityKey<'a> {
 
 /// Self-signed root certificate, DER.
 pub(crate) fn sign_root_certificate(key: &AuthorityKey<'_>, consortium: &str, now: UnixSeconds) -> Result<Vec<u8>> {
-    let mut params = authority_params(consortium, "root", 1);
-    set_validity(&mut params, now, ROOT_DAYS)?;
+    let mut params = build_ca_params(consortium, "root", 1);
+    set_validity_and_random_serial(&mut params, now, ROOT_DAYS)?;
     let certificate = params.self_signed(key).map_err(|error| key.take_signing_error(error))?;
     Ok(certificate.der().to_vec())
 }
@@ -76,10 +76,10 @@ pub(crate) fn sign_issuing_certificate(
     consortium: &str,
     now: UnixSeconds,
 ) -> Result<Vec<u8>> {
-    let mut params = authority_params(consortium, "issuing CA", 0);
+    let mut params = build_ca_params(consortium, "issuing CA", 0);
     params.use_authority_key_identifier_extension = true;
-    set_validity(&mut params, now, ISSUING_DAYS)?;
-    sign_certificate(&params, issuing, root, &authority_params(consortium, "root", 1))
+    set_validity_and_random_serial(&mut params, now, ISSUING_DAYS)?;
+    sign_certificate(&params, issuing, root, &build_ca_params(consortium, "root", 1))
 }
 
 /// TLS certificate of a hub, signed by the issuing CA, DER.
@@ -98,8 +98,8 @@ pub(crate) fn sign_hub_certificate(
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
-    set_validity(&mut params, now, HUB_DAYS)?;
-    sign_certificate(&params, hub, issuing, &authority_params(consortium, "issuing CA", 0))
+    set_validity_and_random_serial(&mut params, now, HUB_DAYS)?;
+    sign_certificate(&params, hub, issuing, &build_ca_params(consortium, "issuing CA", 0))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +140,7 @@ pub(crate) fn sign_revocation_list(
     };
 
     // Rebuild the CA's name as its certificate has it. The 0 is its path length: it may not certify other CAs.
-    let issuer = authority_params(consortium, "issuing CA", 0);
+    let issuer = build_ca_params(consortium, "issuing CA", 0);
 
     // The library cannot carry the key device's own error, so on failure fetch that from the key.
     let list =
@@ -159,7 +159,7 @@ fn sign_certificate(
     Ok(certificate.der().to_vec())
 }
 
-fn authority_params(consortium: &str, what: &str, path_length: u8) -> CertificateParams {
+fn build_ca_params(consortium: &str, what: &str, path_length: u8) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = build_distinguished_name(consortium, &format!("{consortium} {what}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
@@ -174,7 +174,7 @@ fn build_distinguished_name(organisation: &str, common_name: &str) -> Distinguis
     name
 }
 
-fn set_validity(params: &mut CertificateParams, now: UnixSeconds, days: u64) -> Result<()> {
+fn set_validity_and_random_serial(params: &mut CertificateParams, now: UnixSeconds, days: u64) -> Result<()> {
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + Duration::from_secs(now.0.saturating_sub(BACKDATE));
     params.not_after = epoch + Duration::from_secs(now.0.saturating_add(days * SECONDS_PER_DAY));

@@ -35,7 +35,7 @@ pub(crate) fn check_request(der: &[u8], key: &P384PublicKey) -> Result<(), Certi
 }
 
 /// The key of a PKCS#10 request, which [`check_request`] must still verify.
-pub(crate) fn requested_key(der: &[u8]) -> Result<P384PublicKey, CertificateError> {
+pub(crate) fn parse_requested_key(der: &[u8]) -> Result<P384PublicKey, CertificateError> {
     parse_spki_key(&CertReq::from_der(der)?.info.public_key)
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn not_after(certificate: &Certificate) -> UnixSeconds {
 }
 
 /// A revocation list from PEM, if `issuer` signed it.
-pub(crate) fn parse_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateList, CertificateError> {
+pub(crate) fn parse_and_verify_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateList, CertificateError> {
     let list = CertificateList::from_pem(pem)?;
     if list.tbs_cert_list.issuer != *issuer.tbs_certificate().subject() {
         return Err(CertificateError::Issuer);
@@ -76,7 +76,7 @@ pub(crate) fn parse_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateL
 
 /// Verifies one link of an X.509 chain: that `issuer` is a CA that issued `certificate`, and that both are valid at
 /// `now`. It checks neither revocation nor whether `issuer` itself is trusted.
-pub(crate) fn check_issued(
+pub(crate) fn verify_issuer_and_validity(
     certificate: &Certificate,
     issuer: &Certificate,
     now: UnixSeconds,

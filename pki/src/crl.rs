@@ -21,7 +21,7 @@ use x509_cert::der::{Decode, Encode, EncodePem};
 use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 
 use crate::authority::{CrlEntry, HUB_DAYS, sign_revocation_list};
-use crate::certificate::{CertificateError, check_issued, parse_crl, parse_pem, public_key};
+use crate::certificate::{CertificateError, verify_issuer_and_validity, parse_and_verify_crl, parse_pem, public_key};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
@@ -76,20 +76,20 @@ pub(crate) fn revoke_and_issue_list(arguments: &CrlArguments) -> Result<CommandR
 
     // A certificate that is revoked already keeps its first date and reason.
     for target in &arguments.revoke {
-        for serial in resolve_serials(target, &chain.current(), &authority)? {
+        for serial in resolve_and_register_serials(target, &chain.current(), &authority)? {
             if !revoked.iter().any(|entry| entry.serial == serial) {
                 added.push(HEXLOWER_PERMISSIVE.encode(&serial));
-                revoked.push(CrlEntry { serial, at: now, reason: reason_code(arguments.reason) });
+                revoked.push(CrlEntry { serial, at: now, reason: convert_reason_argument(arguments.reason) });
             }
         }
     }
 
-    let list = issue_list(&authority, &chain, revoked, now)?;
-    Ok(report_list(&list, &added, &path, now))
+    let list = record_revocations_and_issue_crl(&authority, &chain, revoked, now)?;
+    Ok(report_issued_crl(&list, &added, &path, now))
 }
 
 /// Describes a list that was issued `now`, with the serial numbers that it adds.
-fn report_list(list: &CertificateList, added: &[String], path: &Path, now: UnixSeconds) -> CommandReport {
+fn report_issued_crl(list: &CertificateList, added: &[String], path: &Path, now: UnixSeconds) -> CommandReport {
     let number = read_crl_number(list);
     let count = read_entries(list).len();
 
@@ -118,14 +118,14 @@ pub(crate) fn load_or_reissue(
     };
     match load_list(authority)?.filter(is_current) {
         Some(list) => Ok(list),
-        None => issue_list(authority, chain, revoked, now),
+        None => record_revocations_and_issue_crl(authority, chain, revoked, now),
     }
 }
 
 /// Fails if any certificate for this key was ever revoked. Only `cresset-pki issue` certifies such a key again.
 pub(crate) fn check_not_revoked(authority: &IssuingAuthority, hub: &HubId, key: &P384PublicKey) -> Result<()> {
     let revoked = load_all_revocations(authority)?;
-    for certificate in authority.load_issued(hub)? {
+    for certificate in authority.load_issued_certificates(hub)? {
         let serial = certificate.tbs_certificate().serial_number().as_bytes();
         if public_key(&certificate)? == *key && revoked.iter().any(|entry| entry.serial == serial) {
             return Err(PkiError::Revoked(hub.to_string()));
@@ -135,7 +135,7 @@ pub(crate) fn check_not_revoked(authority: &IssuingAuthority, hub: &HubId, key: 
 }
 
 /// Records the revocations, and signs and writes the next list. The caller holds the lock on the list's directory.
-fn issue_list(
+fn record_revocations_and_issue_crl(
     authority: &IssuingAuthority,
     chain: &RosterChain,
     mut revoked: Vec<CrlEntry>,
@@ -169,7 +169,7 @@ fn load_all_revocations(authority: &IssuingAuthority) -> Result<Vec<CrlEntry>> {
 pub(crate) fn load_list(authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
     let path = authority.ceremony.join(FILE);
     let Some(pem) = files::read_if_present(&path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
-    Ok(Some(parse_crl(&pem, authority.certificate())?))
+    Ok(Some(parse_and_verify_crl(&pem, authority.certificate())?))
 }
 
 pub(crate) fn read_entries(list: &CertificateList) -> Vec<CrlEntry> {
@@ -192,7 +192,7 @@ fn read_reason(entry: &RevokedCert) -> RevocationReason {
     code.map_or(RevocationReason::Unspecified, |code| revocations::reason_from_code(code as u32))
 }
 
-fn reason_code(cause: RevocationReasonArgument) -> RevocationReason {
+fn convert_reason_argument(cause: RevocationReasonArgument) -> RevocationReason {
     match cause {
         RevocationReasonArgument::Unspecified => RevocationReason::Unspecified,
         RevocationReasonArgument::KeyCompromise => RevocationReason::KeyCompromise,
@@ -211,9 +211,9 @@ fn decode_extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
 
 /// Resolves a hub, certificate file or serial number to serial numbers. They must be in the register, so that the issuing service
 /// can refuse to certify their keys again.
-fn resolve_serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>> {
+fn resolve_and_register_serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>> {
     if let Some(hub) = find_hub(text, roster) {
-        let issued = authority.load_issued(&hub)?;
+        let issued = authority.load_issued_certificates(&hub)?;
         if issued.is_empty() {
             return Err(PkiError::NothingIssued(hub.to_string()));
         }
@@ -237,7 +237,7 @@ fn resolve_serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAutho
 /// Returns the serial number of a certificate file, and adds the certificate to the register if its key belongs to a hub.
 fn register_certificate_file(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>> {
     let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
-    check_issued(&certificate, authority.certificate(), clock::now())?;
+    verify_issuer_and_validity(&certificate, authority.certificate(), clock::now())?;
     if let Some(hub) = roster.hub_by_spki(&p384_spki_digest(&public_key(&certificate)?)) {
         authority.record_issued_certificate(&hub.id, &certificate.to_der().map_err(CertificateError::from)?)?;
     }

@@ -43,7 +43,7 @@ pub(crate) fn run_issuing_service(arguments: &IssuingServiceArguments) -> Result
     let read_pin = |name| PinSource::Credential(CredentialSource { name }).read("the issuing CA");
     let pin = arguments.pin_credential.clone().map(read_pin).transpose().map_err(KeyStoreError::from)?;
     let holder = Keyholder::open(&arguments.authority.issuing)?.with_pin(pin);
-    let consortium = membership::parse_id(&arguments.chain.consortium)?;
+    let consortium = membership::parse_or_read_consortium_id(&arguments.chain.consortium)?;
     let rosters = RosterStore::open(&consortium, holder.directory.join(ROSTER_FILE), arguments.chain.roster.clone())?;
     let service = IssuingService::open(holder, arguments.authority.ceremony.clone(), rosters)?;
     let address = arguments.listen;

@@ -81,7 +81,7 @@ pub(crate) fn quote_path(path: &Path) -> String {
     format!("'{}'", text.chars().map(printable).collect::<String>().replace('\'', r"'\''"))
 }
 
-pub(crate) fn parent(path: &Path) -> &Path {
+pub(crate) fn parent_or_current_directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -121,7 +121,7 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(write_error)?;
     fs::rename(&temporary, path).map_err(write_error)?;
     // The rename itself must survive a power cut: the signing journal depends on it.
-    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(write_error)
+    File::open(parent_or_current_directory(path)).and_then(|directory| directory.sync_all()).map_err(write_error)
 }
 
 /// Returns the SHA-256 of a supporting document for a request to join.

@@ -72,7 +72,7 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         inspect_welcome,
         inspect_offer,
         inspect_endorsement,
-        crate::root::review::inspect,
+        crate::root::review::inspect_offer_or_handover,
         inspect_proven_leaf,
         inspect_roster_body,
         inspect_conflict_evidence,
@@ -106,7 +106,7 @@ fn compute_verdict(arguments: &InspectArguments, bytes: &[u8]) -> Result<String>
     let (Some(roster), Some(consortium)) = (&arguments.roster, &arguments.consortium) else {
         return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };
-    let chain = membership::read_and_verify_chain(roster, &membership::parse_id(consortium)?)?;
+    let chain = membership::read_and_verify_chain(roster, &membership::parse_or_read_consortium_id(consortium)?)?;
     Ok(verdict::verify_against_roster(bytes, &chain)?
         .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
@@ -179,7 +179,7 @@ fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectRe
         PartKind::DECISION => inspect_approval(path, bytes),
         PartKind::PROPOSAL => inspect_roster_body(path, bytes),
         PartKind::SIGNATURE => inspect_signature(path, bytes),
-        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect(path, bytes),
+        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect_offer_or_handover(path, bytes),
         PartKind::WELCOME => inspect_welcome(path, bytes),
         PartKind::ISSUING_REQUEST => Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()]))),
         _ => Ok(None),
@@ -190,10 +190,10 @@ fn inspect_chain(path: &Path, bytes: &[u8]) -> InspectResult {
     if RosterFile::from_bytes(bytes).is_err() {
         return Ok(None);
     }
-    let chain = membership::verify_self_consistency(path)?;
+    let chain = membership::load_self_consistent_chain(path)?;
     let mut lines = vec![format!("Roster chain of {} versions, internally consistent", chain.iter().count())];
-    let suspended = roster::SuspendedHubs::load_suspensions(&chain, &[], &[files::parent(path)])?;
-    lines.extend(roster::describe(&chain, &suspended, clock::now()));
+    let suspended = roster::SuspendedHubs::load_suspensions(&chain, &[], &[files::parent_or_current_directory(path)])?;
+    lines.extend(roster::describe_current_roster(&chain, &suspended, clock::now()));
     Ok(Some(("roster-chain", lines)))
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<Comman
     let roster = chain.settled()?;
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
     let request = files::read_expected_kind(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
-    let applicant = CertificateApplicant::read(&request, &roster)?;
+    let applicant = CertificateApplicant::parse_and_verify_request(&request, &roster)?;
 
     // If the roster has replaced the root, the CA certificates on disk must follow first.
     crate::root::certificates::update_after_root_replacement(&chain, &arguments.authority.ceremony)?;
@@ -94,7 +94,7 @@ pub(crate) struct CertificateApplicant {
 
 impl CertificateApplicant {
     /// Reads an enrolment request, or the renewal of an enrolled hub.
-    pub(crate) fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
+    pub(crate) fn parse_and_verify_request(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
         let now = clock::now();
         if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;

@@ -20,7 +20,7 @@ use x509_cert::der::Encode;
 
 use crate::authority::{AuthorityKey, ISSUING_KEY, sign_hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, public_key, to_pem};
+use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, parse, parse_pem, public_key, to_pem};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, rollback};
@@ -53,11 +53,11 @@ pub(crate) struct IssuingAuthority {
 impl IssuingAuthority {
     /// Opens the key store and reads the public files of the ceremony.
     pub(crate) fn open(arguments: &AuthorityArguments) -> Result<Self> {
-        Self::with_holder(Keyholder::open(&arguments.issuing)?, &arguments.ceremony)
+        Self::open_with_holder(Keyholder::open(&arguments.issuing)?, &arguments.ceremony)
     }
 
     /// Like [`Self::open`], for a key holder who may have logged in already.
-    pub(crate) fn with_holder(holder: Keyholder, ceremony: &Path) -> Result<Self> {
+    pub(crate) fn open_with_holder(holder: Keyholder, ceremony: &Path) -> Result<Self> {
         let read =
             |name: &str| -> Result<Certificate> { Ok(parse_pem(&files::read(&ceremony.join(name), PEM_BYTES_MAX)?)?) };
         let root = read(ROOT_FILE)?;
@@ -97,12 +97,12 @@ impl IssuingAuthority {
         self.check_ca_certificates(&roster.body().root_certificate, now)?;
 
         // Refuse a roster older than one that we have used before, since it could still list an expelled hub.
-        rollback::check_no_rollback(&self.holder, chain)?;
+        rollback::reject_rollback_and_record_version(&self.holder, chain)?;
 
         // Sign for the domain that the roster gives, and verify the result.
         let consortium_name = &chain.founding().body().name;
         let leaf = sign_hub_certificate(&self.open_key()?, key, &entry.domain, consortium_name, now)?;
-        check_issued(&parse(&leaf)?, &self.certificate, now)?;
+        verify_issuer_and_validity(&parse(&leaf)?, &self.certificate, now)?;
 
         // Record the certificate before handing it out, so that it can be found and revoked.
         self.record_issued_certificate(hub, &leaf)?;
@@ -117,7 +117,7 @@ impl IssuingAuthority {
         if not_after(&self.root) < now {
             return Err(PkiError::RootExpired);
         }
-        Ok(check_issued(&self.certificate, &self.root, now)?)
+        Ok(verify_issuer_and_validity(&self.certificate, &self.root, now)?)
     }
 
     /// A warning if the issuing CA's certificate expires within a year, since every hub's chain depends on it.
@@ -137,8 +137,8 @@ impl IssuingAuthority {
     }
 
     /// The hub's certificates in the register.
-    pub(crate) fn load_issued(&self, hub: &HubId) -> Result<Vec<Certificate>> {
-        read_register(&self.holder.directory, hub)
+    pub(crate) fn load_issued_certificates(&self, hub: &HubId) -> Result<Vec<Certificate>> {
+        read_issued_certificates(&self.holder.directory, hub)
     }
 
     /// Whether a certificate with this serial number is in the register.
@@ -159,15 +159,15 @@ impl IssuingAuthority {
 
     pub(crate) fn record_issued_certificate(&self, hub: &HubId, leaf: &[u8]) -> Result<()> {
         let serial = HEXLOWER.encode(parse(leaf)?.tbs_certificate().serial_number().as_bytes());
-        let folder = register_folder(&self.holder.directory, hub);
+        let folder = issued_certificates_path(&self.holder.directory, hub);
         files::create_directory(&folder)?;
         files::write(&folder.join(format!("{serial}.pem")), to_pem(&[leaf])?.as_bytes())
     }
 }
 
 /// Returns the certificates issued to a hub, as recorded in the issuing CA's directory.
-pub(crate) fn read_register(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>> {
-    let folder = register_folder(directory, hub);
+pub(crate) fn read_issued_certificates(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>> {
+    let folder = issued_certificates_path(directory, hub);
     if !folder.exists() {
         return Ok(Vec::new());
     }
@@ -183,7 +183,7 @@ pub(crate) fn read_register(directory: &Path, hub: &HubId) -> Result<Vec<Certifi
     Ok(issued)
 }
 
-fn register_folder(directory: &Path, hub: &HubId) -> PathBuf {
+fn issued_certificates_path(directory: &Path, hub: &HubId) -> PathBuf {
     directory.join(REGISTER).join(hub.to_string())
 }
 

@@ -18,7 +18,7 @@ use x509_cert::der::Encode;
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate};
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{
-    CertificateError, check_issued, check_request, not_after, parse, parse_pem, public_key, requested_key, to_pem,
+    CertificateError, verify_issuer_and_validity, check_request, not_after, parse, parse_pem, public_key, parse_requested_key, to_pem,
 };
 use crate::error::{PkiError, Result};
 use crate::issuing::PEM_BYTES_MAX;
@@ -67,12 +67,12 @@ pub(crate) struct CertifyArguments {
 
 pub(crate) fn run_issuing_command(command: &IssuingCommand) -> Result<CommandReport> {
     match command {
-        IssuingCommand::Request(arguments) => create_request(arguments),
+        IssuingCommand::Request(arguments) => ensure_key_and_write_csr(arguments),
         IssuingCommand::Certify(arguments) => certify_request(arguments),
     }
 }
 
-fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
+fn ensure_key_and_write_csr(arguments: &RequestArguments) -> Result<CommandReport> {
     let holder = Keyholder::open(&arguments.issuing)?;
     let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ISSUING_KEY)?;
     let der = certificate_request(holder.get_or_open_key_store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
@@ -96,11 +96,11 @@ fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
     // The signed member list (roster) says which root is current. Update the local files if the root was replaced,
     // and then load the certificate that the roster names.
     crate::root::certificates::update_after_root_replacement(&chain, &arguments.ceremony)?;
-    let root = read_root_certificate(&arguments.ceremony, &roster.body().root_certificate)?;
+    let root = read_pinned_root_certificate(&arguments.ceremony, &roster.body().root_certificate)?;
 
     // Read the key to certify, and verify the request's signature with it.
     let request_der = files::read(&arguments.request, PEM_BYTES_MAX)?;
-    let key = requested_key(&request_der)?;
+    let key = parse_requested_key(&request_der)?;
     check_request(&request_der, &key)?;
 
     // Anybody can sign a request for their own key. Only this comparison shows that it is the issuing CA's.
@@ -121,7 +121,7 @@ fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
 }
 
 /// Reads the root certificate. The ceremony directory is not trusted, so it must have the digest that the roster names.
-fn read_root_certificate(ceremony: &Path, expected_digest: &[u8; 32]) -> Result<Certificate> {
+fn read_pinned_root_certificate(ceremony: &Path, expected_digest: &[u8; 32]) -> Result<Certificate> {
     let root = parse_pem(&files::read(&ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
     let root_der = root.to_der().map_err(CertificateError::from)?;
     if <[u8; 32]>::from(Sha256::digest(root_der)) != *expected_digest {
@@ -146,6 +146,6 @@ pub(crate) fn certify_key(
         return Err(PkiError::RootExpired);
     }
     let certificate = sign_issuing_certificate(&root_key, key, &chain.founding().body().name, now)?;
-    check_issued(&parse(&certificate)?, root, now)?;
+    verify_issuer_and_validity(&parse(&certificate)?, root, now)?;
     Ok(certificate)
 }

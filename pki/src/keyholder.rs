@@ -42,8 +42,8 @@ impl Keyholder {
         let parsed = toml::from_str::<KeyholderConfig>(&String::from_utf8_lossy(&bytes));
         let KeyholderConfig { role, mut keystore } =
             parsed.map_err(|source| PkiError::Config { path: config_path.to_owned(), source: Box::new(source) })?;
-        let directory = files::parent(config_path).to_owned();
-        make_absolute(&mut keystore, &directory);
+        let directory = files::parent_or_current_directory(config_path).to_owned();
+        resolve_relative_paths(&mut keystore, &directory);
         Ok(Self { directory, role, config: config_path.to_owned(), keystore, pin: None, store: OnceLock::new() })
     }
 
@@ -55,7 +55,7 @@ impl Keyholder {
     /// The key store. The first call reads the PIN and logs in.
     pub(crate) fn get_or_open_key_store(&self) -> Result<&dyn KeyStore> {
         let mut failure = None;
-        let store = self.store.get_or_init(|| self.log_in().map_err(|error| failure = Some(error)).ok());
+        let store = self.store.get_or_init(|| self.open_key_store().map_err(|error| failure = Some(error)).ok());
         let earlier = || KeyStoreError::Token { code: "an earlier login failure".to_owned() };
         store.as_deref().ok_or_else(|| failure.unwrap_or_else(earlier).into())
     }
@@ -64,7 +64,7 @@ impl Keyholder {
         self.role.as_deref().ok_or_else(|| PkiError::NoRole { path: self.config.clone() })
     }
 
-    fn log_in(&self) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
+    fn open_key_store(&self) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
         cresset_token::check_secret_outside(&self.keystore, &self.config.with_file_name("."))?;
         match (&self.keystore, &self.pin) {
             (KeyStoreConfig::Pkcs11(config), Some(pin)) => Ok(Arc::new(Pkcs11KeyStore::open(config, pin.clone())?)),
@@ -74,7 +74,7 @@ impl Keyholder {
 }
 
 /// Paths in the file are relative to the file, so that a key holder's directory can be moved.
-fn make_absolute(keystore: &mut KeyStoreConfig, directory: &Path) {
+fn resolve_relative_paths(keystore: &mut KeyStoreConfig, directory: &Path) {
     match keystore {
         KeyStoreConfig::File(file) => file.directory = directory.join(&file.directory),
         KeyStoreConfig::Pkcs11(pkcs11) => {

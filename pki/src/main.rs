@@ -58,8 +58,8 @@ fn main() -> ExitCode {
         Some(workdir) => workdir.with_defaults(Cli::command(), Workdir::has_consortium()),
         None => Cli::command(),
     };
-    let matches = cresset_cli::parse_matches(help::HELP.apply(program));
-    let cli: Cli = cresset_cli::from_matches(&matches);
+    let matches = cresset_cli::parse_matches_or_exit(help::HELP.add_help_and_completions(program));
+    let cli: Cli = cresset_cli::convert_matches_or_exit(&matches);
 
     // cryptoki logs an error for each mechanism that it has no name for; we ask only for those that it knows.
     let filter = tracing_subscriber::EnvFilter::new("info,cryptoki=off");
@@ -84,7 +84,7 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
         Command::Init(arguments) => workdir::init::initialise_workdir(arguments),
         Command::Status => workdir::status::report_status_and_save_roster(),
         Command::Continue(arguments) => workdir::steps::run_pending_steps(arguments),
-        Command::Connect(arguments) => workdir::online::connect(arguments),
+        Command::Connect(arguments) => workdir::online::run_connect_command(arguments),
 
         // Founding and admission.
         Command::Ceremony(command) => ceremony::run_ceremony_command(command),

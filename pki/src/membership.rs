@@ -31,7 +31,7 @@ pub(crate) struct ChainArguments {
 
 /// Reads a chain and verifies it against the consortium id.
 pub(crate) fn load_verified_chain(arguments: &ChainArguments) -> Result<RosterChain> {
-    read_and_verify_chain(&arguments.roster, &parse_id(&arguments.consortium)?)
+    read_and_verify_chain(&arguments.roster, &parse_or_read_consortium_id(&arguments.consortium)?)
 }
 
 pub(crate) fn read_and_verify_chain(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain> {
@@ -49,14 +49,14 @@ pub(crate) fn check_consortium(expected: &ConsortiumId, found: &ConsortiumId) ->
 }
 
 /// Checks only internal consistency, using the consortium id derived from the chain's own version 0.
-pub(crate) fn verify_self_consistency(path: &Path) -> Result<RosterChain> {
+pub(crate) fn load_self_consistent_chain(path: &Path) -> Result<RosterChain> {
     let file = read_unverified_roster_file(path)?;
     let own = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
     Ok(RosterChain::verify_file(&own, &file, clock::now(), &Verifier)?)
 }
 
 /// A consortium id in hexadecimal or digits, or from a file that holds it.
-pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
+pub(crate) fn parse_or_read_consortium_id(text: &str) -> Result<ConsortiumId> {
     // Try the literal first, so that a file named like an id cannot override it.
     let literal = read_consortium_id(text);
     if literal.is_ok() || !Path::new(text).is_file() {

@@ -36,7 +36,7 @@ pub(crate) struct OfferArguments {
 
 pub(crate) fn create_officer_offer(command: &OfficerCommand) -> Result<CommandReport> {
     let OfficerCommand::Offer(arguments) = command;
-    let consortium = membership::parse_id(&arguments.consortium)?;
+    let consortium = membership::parse_or_read_consortium_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let officer = officer::ensure_keys(&holder)?;
     let offer = sign(&holder, consortium, officer.clone())?;

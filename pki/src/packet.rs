@@ -65,7 +65,7 @@ pub(crate) fn read(path: &Path) -> Result<Option<Packet>> {
 }
 
 /// The body of a roster version, from its own file or from a packet.
-pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>> {
+pub(crate) fn read_proposed_roster_body(path: &Path) -> Result<Vec<u8>> {
     let Some(packet) = read(path)? else {
         return files::read_expected_kind(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]);
     };

@@ -64,17 +64,17 @@ pub(crate) struct RejectArguments {
 }
 
 pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport> {
-    let evidence = arguments.evidence.iter().map(|text| read_evidence(text)).collect::<Result<_, _>>()?;
+    let evidence = arguments.evidence.iter().map(|text| hash_evidence_argument(text)).collect::<Result<_, _>>()?;
     let usual = OfficerDecision::approval();
     let vet_again = arguments.vet_again.or(usual.vet_again);
     let decision = OfficerDecision { reason: arguments.reason.clone(), vet_again, evidence, ..usual };
-    write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
+    sign_and_write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
 pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport> {
     let reason = Some(arguments.reason.clone());
     let decision = OfficerDecision { verdict: ApprovalVerdict::Reject, reason, vet_again: None, evidence: Vec::new() };
-    write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
+    sign_and_write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
 pub(crate) struct OfficerDecision {
@@ -110,7 +110,7 @@ pub(crate) fn sign_decision(
     }
 
     // The roster must not be older than one that this officer has used before, and must list their keys.
-    rollback::check_no_rollback(holder, chain)?;
+    rollback::reject_rollback_and_record_version(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
 
     // The vote names the request by its hash, so it cannot be reused for an altered one.
@@ -133,7 +133,7 @@ pub(crate) fn sign_decision(
 }
 
 /// Signs an officer's decision on the request at `request_path`, and writes it to `out` or beside the request.
-fn write_decision(
+fn sign_and_write_decision(
     request_path: &Path,
     chain: &ChainArguments,
     officer_config: &Path,
@@ -166,7 +166,7 @@ fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum:
     };
 
     let mut lines = vec![
-        format!("`{}` {outcome} the request of {}.", body.role, request.name()),
+        format!("`{}` {outcome} the request of {}.", body.role, request.display_name()),
         format!("  written to {}", out.display()),
     ];
 
@@ -195,7 +195,7 @@ pub(crate) fn split_pair<'a>(text: &'a str, what: &'static str) -> Result<(&'a s
     text.split_once('=').ok_or_else(|| PkiError::bad_value(what, text))
 }
 
-fn read_evidence(text: &str) -> Result<VettingEvidence> {
+fn hash_evidence_argument(text: &str) -> Result<VettingEvidence> {
     let (kind, path) = split_pair(text, "piece of evidence (NAME=FILE)")?;
     Ok(VettingEvidence { kind: kind.to_owned(), digest: files::hash_evidence(Path::new(path))? })
 }
@@ -206,8 +206,8 @@ pub(crate) fn describe_request(request: &CheckedEnrolment) -> Vec<String> {
         format!("Enrolment request of {} ({})", body.domain, body.country),
         format!("  digest          {}", HEXLOWER.encode(request.digest())),
         format!("  hub id          {}", body.hub),
-        format!("  country         {}", country::describe(body.country.as_str())),
-        format!("  jurisdiction    {}", country::describe(body.jurisdiction.as_str())),
+        format!("  country         {}", country::describe_code(body.country.as_str())),
+        format!("  jurisdiction    {}", country::describe_code(body.jurisdiction.as_str())),
         format!("  made            {}", clock::format_time(body.created)),
         format!("  log             {} ({})", request.manifest().origin.as_str(), request.log_id()),
         format!("  encryption keys {}", body.encryption_keys.len()),

@@ -54,7 +54,7 @@ pub(crate) fn review_request_file(arguments: &ReviewArguments) -> Result<Command
     let roster = membership::load_verified_chain(&arguments.chain)?.current();
     let bytes = applicant::read_request(&arguments.request)?;
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
-        review_request(&bytes, &roster, &EvidenceDocument::read_all(&arguments.evidence)?)?;
+        review_request(&bytes, &roster, &EvidenceDocument::hash_files(&arguments.evidence)?)?;
 
     let refused = !is_fit;
     lines.push(if refused {
@@ -79,7 +79,7 @@ pub(crate) struct EvidenceDocument {
 }
 
 impl EvidenceDocument {
-    pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>> {
+    pub(crate) fn hash_files(paths: &[PathBuf]) -> Result<Vec<Self>> {
         paths.iter().map(|path| Ok(Self { path: path.clone(), digest: files::hash_evidence(path)? })).collect()
     }
 }
@@ -141,8 +141,8 @@ fn review_associate_request(
         Ok(checked) => {
             let checks = vec![
                 passed_check("form", FORM),
-                check_from_result("age", checked.check_age(clock::now()), &format_days_left(created, clock::now())),
-                check_from_result("new to the roster", checked.check_against(roster), "name and key"),
+                result_to_check("age", checked.check_age(clock::now()), &format_days_left(created, clock::now())),
+                result_to_check("new to the roster", checked.check_against(roster), "name and key"),
                 check_evidence("mandate", MANDATE, &checked.request().evidence, evidence),
                 manual_check("will be able to read", checked.request().role.rights()),
             ];
@@ -163,13 +163,13 @@ fn run_hub_checks(
     vec![
         passed_check("form", FORM),
         passed_check("possession", "tls, authentication and both log keys have signed the request"),
-        check_from_result("age", request.check_age(now), &format_days_left(body.created, now)),
-        check_from_result(
+        result_to_check("age", request.check_age(now), &format_days_left(body.created, now)),
+        result_to_check(
             "certificate request",
             check_request(&body.csr, &body.tls_key),
             "for the tls key and signed by it",
         ),
-        check_from_result("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
+        result_to_check("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
         check_one_per_country(request, roster),
         check_evidence("designation act", DESIGNATION, &body.evidence, evidence),
         check_custody(body.pq),
@@ -180,7 +180,7 @@ fn check_one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) ->
     let country = request.body().country;
     let what = "one hub per country";
     match roster.hubs_in(country).next() {
-        None if !country::is_member_state(country.as_str()) => manual_check(what, &country::describe(country.as_str())),
+        None if !country::is_member_state(country.as_str()) => manual_check(what, &country::describe_code(country.as_str())),
         None => passed_check(what, &format!("{country} has no other")),
         Some(hub) => manual_check(what, &format!("{country} has {}; a second one needs `--exception`", hub.domain)),
     }
@@ -228,7 +228,7 @@ fn failed_check(what: &'static str, reason: &dyn std::fmt::Display) -> JoinReque
     JoinRequestCheck { what, outcome: CheckOutcome::Failed, text: reason.to_string() }
 }
 
-fn check_from_result<E: std::error::Error>(
+fn result_to_check<E: std::error::Error>(
     what: &'static str,
     result: Result<(), E>,
     meaning: &str,

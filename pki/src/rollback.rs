@@ -26,7 +26,7 @@ struct NewestRosterRecord {
 }
 
 /// Rejects a chain that lacks the recorded roster, and records a newer one.
-pub(crate) fn check_no_rollback(holder: &Keyholder, chain: &RosterChain) -> Result<()> {
+pub(crate) fn reject_rollback_and_record_version(holder: &Keyholder, chain: &RosterChain) -> Result<()> {
     let path = holder.directory.join(FILE);
     let current = chain.current();
     if let Some(bytes) = files::read_if_present(&path, BYTES_MAX)? {

@@ -64,7 +64,7 @@ impl Account {
         }
         let mut arguments = vec!["--json", "account", "add", &self.name, "--organisation", &self.organisation];
         arguments.extend(self.options.split_whitespace());
-        let output = hub.run(&arguments, &[0])?;
+        let output = hub.run_cli(&arguments, &[0])?;
         let added: AccountAddOutput = serde_json::from_slice(&output.stdout).context("`account add` printed no key")?;
         let path = hub.site.directory.join(format!("{}.key", self.name));
         let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);

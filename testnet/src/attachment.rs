@@ -30,7 +30,7 @@ pub(crate) struct SparseTestFile {
 
 impl SparseTestFile {
     /// A little longer than `mib`, so that its last chunk is short. No two chunks are equal.
-    pub(crate) fn write(path: PathBuf, mib: u64) -> Result<Self> {
+    pub(crate) fn create(path: PathBuf, mib: u64) -> Result<Self> {
         let file = File::create(&path).with_context(|| format!("cannot write `{}`", path.display()))?;
         (0..=mib).try_for_each(|n| file.write_all_at(format!("{CANARY} {n}").as_bytes(), n * MIB))?;
         Ok(Self { path, bytes: file.metadata()?.len() })
@@ -47,7 +47,7 @@ impl SparseTestFile {
 
     /// Checks that a file has the same content, and deletes it.
     pub(crate) fn verify_and_delete_copy(&self, copy: &Path) -> Result<()> {
-        ensure!(sha256(copy)? == sha256(&self.path)?, "`{}` differs from the original", copy.display());
+        ensure!(hash_file_sha256(copy)? == hash_file_sha256(&self.path)?, "`{}` differs from the original", copy.display());
         Ok(std::fs::remove_file(copy)?)
     }
 }
@@ -60,7 +60,7 @@ impl Drop for SparseTestFile {
 }
 
 /// The SHA-256 of a file, in hexadecimal.
-pub(crate) fn sha256(path: &Path) -> Result<String> {
+pub(crate) fn hash_file_sha256(path: &Path) -> Result<String> {
     let mut file = File::open(path)?;
     let mut hash = Hash::new(&SHA256);
     let mut buffer = vec![0; MIB as usize];
@@ -74,7 +74,7 @@ pub(crate) fn sha256(path: &Path) -> Result<String> {
 
 /// The entry of `cresset attachment list`.
 pub(crate) fn find_list_entry(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
-    let list: Value = serde_json::from_slice(&hub.run(&["--json", "attachment", "list"], &[0])?.stdout)?;
+    let list: Value = serde_json::from_slice(&hub.run_cli(&["--json", "attachment", "list"], &[0])?.stdout)?;
     Ok(list["attachments"].as_array().context("no list")?.iter().find(|one| one["id"] == id).cloned())
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct AuditRunResult {
 
 /// Replays bundles. With `until`, requires one other Member State's confirmation up to that time, because a majority needs at least
 /// three hubs.
-pub(crate) fn replay(
+pub(crate) fn run_audit_replay(
     programs: &Programs,
     bundles: &[PathBuf],
     consortium: &str,
@@ -38,14 +38,14 @@ pub(crate) fn replay(
 ) -> Result<AuditRunResult> {
     match until {
         Some(until) => {
-            replay_with(programs, bundles, consortium, &["--confirmed-by", "any", "--until", &until.to_string()])
+            run_audit_replay_with_options(programs, bundles, consortium, &["--confirmed-by", "any", "--until", &until.to_string()])
         }
-        None => replay_with(programs, bundles, consortium, &[]),
+        None => run_audit_replay_with_options(programs, bundles, consortium, &[]),
     }
 }
 
 /// Replays bundles with options that both verifiers know.
-pub(crate) fn replay_with(
+pub(crate) fn run_audit_replay_with_options(
     programs: &Programs,
     bundles: &[PathBuf],
     consortium: &str,
@@ -68,7 +68,7 @@ pub(crate) fn replay_with(
     Ok(AuditRunResult { verdict, code, report })
 }
 
-/// Writes the HTML report of a replay as [`replay`] makes it.
+/// Writes the HTML report of a replay as [`run_audit_replay`] makes it.
 pub(crate) fn write_report(
     programs: &Programs,
     bundles: &[PathBuf],
@@ -135,7 +135,7 @@ fn check_second_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32
 /// confirmed every log up to the time `until`. Each attempt exports every hub's bundle (its copy of the logs) into
 /// `directory`. Returns the bundles' paths. `partner_roster` is another consortium's member list, for verifying
 /// objects imported from there.
-pub(crate) fn wait_until_witnessed(
+pub(crate) fn export_bundles_until_witnessed(
     programs: &Programs,
     network: &Network<'_>,
     directory: &Path,
@@ -160,7 +160,7 @@ pub(crate) fn wait_until_witnessed(
         std::thread::sleep(PAUSE);
         export_fresh_bundles(network, directory, &bundles)?;
 
-        let replay = replay_with(programs, &bundles, consortium, &options)?;
+        let replay = run_audit_replay_with_options(programs, &bundles, consortium, &options)?;
 
         // An error does not end the polling. It is reported only if the deadline passes.
         if replay.code != 0 {
@@ -178,7 +178,7 @@ fn export_fresh_bundles(network: &Network<'_>, directory: &Path, bundles: &[Path
     }
     std::fs::create_dir(directory)?;
     for (hub, bundle) in network.hubs().zip(bundles) {
-        hub.export(bundle)?;
+        hub.export_bundle(bundle)?;
     }
     Ok(())
 }
@@ -214,7 +214,7 @@ pub(crate) struct FlippedBit {
 
 /// Flips one bit at a seeded place of a bundle.
 pub(crate) fn flip_random_bit(bundle: &Path, random: &mut SeededRandom) -> Result<FlippedBit> {
-    let files: Vec<PathBuf> = files_below(bundle)?.into_iter().filter(|path| file_size(path) > 0).collect();
+    let files: Vec<PathBuf> = list_files_recursively(bundle)?.into_iter().filter(|path| file_size(path) > 0).collect();
     if files.is_empty() {
         bail!("bundle `{}` is empty", bundle.display());
     }
@@ -235,10 +235,10 @@ impl FlippedBit {
 }
 
 /// Collects the checkpoint roots in the bundles by origin and size. More than one root indicates a fork.
-pub(crate) fn roots_by_size(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64), Vec<String>>> {
+pub(crate) fn collect_checkpoint_roots(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64), Vec<String>>> {
     let mut roots: BTreeMap<(String, u64), Vec<String>> = BTreeMap::new();
     for bundle in bundles {
-        for path in files_below(bundle)?.iter().filter(|path| is_checkpoint_file(path)) {
+        for path in list_files_recursively(bundle)?.iter().filter(|path| is_checkpoint_file(path)) {
             let (origin_and_size, root) = read_checkpoint(path)?;
             let known = roots.entry(origin_and_size).or_default();
             if !known.contains(&root) {
@@ -267,7 +267,7 @@ fn is_checkpoint_file(path: &Path) -> bool {
 }
 
 /// Every file below a directory, sorted.
-pub(crate) fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn list_files_recursively(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![directory.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -302,9 +302,9 @@ mod tests {
         let one = bundle("AAAA");
         let two = bundle("BBBB");
         let paths = [one.path().to_owned(), one.path().to_owned()];
-        assert!(roots_by_size(&paths).unwrap().values().all(|roots| roots.len() == 1));
+        assert!(collect_checkpoint_roots(&paths).unwrap().values().all(|roots| roots.len() == 1));
         let paths = [one.path().to_owned(), two.path().to_owned()];
-        assert_eq!(roots_by_size(&paths).unwrap()[&("a.example/prov/1".to_owned(), 2)].len(), 2);
+        assert_eq!(collect_checkpoint_roots(&paths).unwrap()[&("a.example/prov/1".to_owned(), 2)].len(), 2);
     }
 
     #[test]

@@ -29,7 +29,7 @@ struct Link {
 impl Browser {
     /// Signs in to the hub's console as the duty officer, with a one-time link.
     pub(crate) async fn sign_in(hub: Hub<'_>) -> Result<Self> {
-        let link: Link = serde_json::from_slice(&hub.run(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
+        let link: Link = serde_json::from_slice(&hub.run_cli(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
         let (origin, code) = link.url.split_once("/signin/link?code=").context("unexpected sign-in link")?;
 
         let provider = rustls::crypto::aws_lc_rs::default_provider();
@@ -64,7 +64,7 @@ impl Browser {
     }
 
     /// Posts a form. Returns the path and the text of the page that it leads to.
-    pub(crate) async fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
+    pub(crate) async fn submit_form(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
         let form = [fields, &[("token", &self.token)]].concat();
         let request = self.for_forms.post(format!("{}{path}", self.origin)).header(ORIGIN, &self.origin).form(&form);
         let response = request.header(COOKIE, &self.cookie).send().await?;
@@ -72,12 +72,12 @@ impl Browser {
         let status = response.status();
         let next_path = response.url().path().to_owned();
         let page = response.text().await?;
-        ensure!(status.is_success(), "{path}: {status} {}", main_text_excerpt(&page));
+        ensure!(status.is_success(), "{path}: {status} {}", extract_main_text_excerpt(&page));
         Ok((next_path, page))
     }
 
     /// The target of the first link with a text on a page.
-    pub(crate) async fn find_link(&self, from: Request, text: &str) -> Result<Request> {
+    pub(crate) async fn fetch_page_and_find_link(&self, from: Request, text: &str) -> Result<Request> {
         let html = self.fetch_page(from).await?;
         let before = html.split_once(text).and_then(|(before, _)| before.rsplit_once(r#"href=""#));
         let (target, _) =
@@ -95,7 +95,7 @@ async fn redeem_link(client: &Client, origin: &str, code: &str) -> Result<String
 }
 
 /// The beginning of a page's main text, where its errors are.
-fn main_text_excerpt(page: &str) -> String {
+fn extract_main_text_excerpt(page: &str) -> String {
     const WORDS: usize = 70;
     let main = page.split_once("<main").map_or(page, |(_, main)| main);
     let texts = main.split('<').filter_map(|element| Some(element.split_once('>')?.1));

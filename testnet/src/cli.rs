@@ -240,7 +240,7 @@ enum Scenario {
 }
 
 pub(crate) fn main() -> ExitCode {
-    match run(Cli::parse().command) {
+    match run_subcommand(Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -252,35 +252,35 @@ pub(crate) fn main() -> ExitCode {
 /// Runs one subcommand of `cresset-testnet`, the developers' tool for running several hubs on one machine. Most
 /// tests work in a scratch directory, which is removed on success unless `keep` is set. Those that have no such
 /// option pass `false`.
-fn run(command: Command) -> Result<()> {
+fn run_subcommand(command: Command) -> Result<()> {
     match command {
         // Commands that manage a network of hubs running in the background.
         Command::Up(options) => up::found_and_start_network(&options),
-        Command::Down { dir, keep } => detached::stop_network(&dir, keep),
+        Command::Down { dir, keep } => detached::tear_down_network(&dir, keep),
         Command::Status { dir } => detached::print_status(&dir),
         Command::Hub { country, action, dir } => detached::run_hub_action(&dir, &country, &action),
-        Command::Roster { dir, options } => detached::change_roster(&dir, &options),
-        Command::Ports { count } => print_ports(count),
+        Command::Roster { dir, options } => detached::issue_and_import_next_roster(&dir, &options),
+        Command::Ports { count } => reserve_and_print_ports(count),
 
         // Tests and benchmarks, which set up what they need themselves.
         Command::Scenario(arguments) => run_scenario(arguments),
         Command::Model { options, dir } => {
-            run_in_directory(dir, "model", false, |directory| model::run(directory, &options))
+            run_in_scratch_directory(dir, "model", false, |directory| model::run(directory, &options))
         }
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
-            run_in_directory(dir, "torture", keep, |directory| {
+            run_in_scratch_directory(dir, "torture", keep, |directory| {
                 run_torture(torture, hubs, &TorturePlan { directory, rounds, seed })
             })
         }
         Command::Load { options, figures, dir, keep } => {
-            run_in_directory(dir, "load", keep, |directory| run_load(directory, &options, figures.as_deref()))
+            run_in_scratch_directory(dir, "load", keep, |directory| run_benchmarks_and_save_results(directory, &options, figures.as_deref()))
         }
         Command::FullSize { options, dir, keep } => {
-            run_in_directory(dir, "full-size", keep, |directory| full_size::run(directory, &options))
+            run_in_scratch_directory(dir, "full-size", keep, |directory| full_size::run_full_size_test(directory, &options))
         }
-        Command::Simulate(arguments) => simulate::run(&arguments),
+        Command::Simulate(arguments) => simulate::run_simulation_command(&arguments),
         Command::Release(command) => {
-            run_in_directory(None, "release", false, |scratch| release::run(&command, scratch))
+            run_in_scratch_directory(None, "release", false, |scratch| release::run_release_command(&command, scratch))
         }
     }
 }
@@ -295,8 +295,8 @@ fn run_torture(torture: Torture, hubs: usize, plan: &TorturePlan<'_>) -> Result<
 }
 
 /// Runs the benchmarks, and writes their results to the file `figures` if one is given.
-fn run_load(directory: &Path, options: &load::Options, figures: Option<&Path>) -> Result<()> {
-    let measured = load::run(directory, options)?;
+fn run_benchmarks_and_save_results(directory: &Path, options: &load::Options, figures: Option<&Path>) -> Result<()> {
+    let measured = load::run_benchmarks(directory, options)?;
     let Some(file) = figures else { return Ok(()) };
     let json = serde_json::to_vec_pretty(&measured)?;
     std::fs::write(file, json).with_context(|| format!("cannot write `{}`", file.display()))
@@ -309,68 +309,68 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
 
     match scenario {
         Scenario::FirstLight => {
-            run_in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed))
+            run_in_scratch_directory(dir, "first-light", keep, |directory| first_light::run_introductory_demo(directory, seed))
         }
-        Scenario::Fork => run_in_directory(dir, "fork", keep, |directory| fork::run(directory, hubs)),
-        Scenario::Policy => run_in_directory(dir, "policy", keep, policy::run),
-        Scenario::PolicyExamples => run_in_directory(dir, "policy-examples", keep, policy_examples::run),
-        Scenario::TenYears => run_in_directory(dir, "ten-years", keep, ten_years::run),
-        Scenario::Renewal => run_in_directory(dir, "renewal", keep, renewal::run),
+        Scenario::Fork => run_in_scratch_directory(dir, "fork", keep, |directory| fork::run_fork_scenario(directory, hubs)),
+        Scenario::Policy => run_in_scratch_directory(dir, "policy", keep, policy::run_policy_change_scenario),
+        Scenario::PolicyExamples => run_in_scratch_directory(dir, "policy-examples", keep, policy_examples::run),
+        Scenario::TenYears => run_in_scratch_directory(dir, "ten-years", keep, ten_years::run_ten_year_scenario),
+        Scenario::Renewal => run_in_scratch_directory(dir, "renewal", keep, renewal::run_key_renewal_scenario),
         Scenario::Restore => {
-            let only = parse_parts(&only);
-            run_in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
+            let only = parse_parts_or_exit(&only);
+            run_in_scratch_directory(dir, "restore", keep, |directory| restore::run_restore_scenario(directory, rounds, seed, &only))
         }
-        Scenario::DiskLoss => run_in_directory(dir, "disk-loss", keep, disk_loss::run),
+        Scenario::DiskLoss => run_in_scratch_directory(dir, "disk-loss", keep, disk_loss::run_disk_loss_scenario),
         Scenario::TokenFaults => {
-            run_in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
+            run_in_scratch_directory(dir, "token-faults", keep, |directory| token_faults::run_token_fault_scenario(directory, rounds))
         }
-        Scenario::Withdrawal => run_in_directory(dir, "withdrawal", keep, withdrawal::run),
-        Scenario::Restrictions => run_in_directory(dir, "restrictions", keep, restrictions::run),
-        Scenario::Diagnosis => run_in_directory(dir, "diagnosis", keep, diagnosis::run_fault_diagnosis_scenario),
-        Scenario::Firewalls => run_in_directory(dir, "firewalls", keep, firewalls::run),
-        Scenario::EarlyWarning => run_in_directory(dir, "early-warning", keep, early_warning::run),
-        Scenario::Desk => run_in_directory(dir, "desk", keep, desk::run_operator_tasks_scenario),
-        Scenario::Files => run_in_directory(dir, "files", keep, files::run_file_publishing_scenario),
+        Scenario::Withdrawal => run_in_scratch_directory(dir, "withdrawal", keep, withdrawal::run_withdrawal_scenario),
+        Scenario::Restrictions => run_in_scratch_directory(dir, "restrictions", keep, restrictions::run_restrictions_scenario),
+        Scenario::Diagnosis => run_in_scratch_directory(dir, "diagnosis", keep, diagnosis::run_fault_diagnosis_scenario),
+        Scenario::Firewalls => run_in_scratch_directory(dir, "firewalls", keep, firewalls::run_firewall_scenario),
+        Scenario::EarlyWarning => run_in_scratch_directory(dir, "early-warning", keep, early_warning::run_early_warning_scenario),
+        Scenario::Desk => run_in_scratch_directory(dir, "desk", keep, desk::run_operator_tasks_scenario),
+        Scenario::Files => run_in_scratch_directory(dir, "files", keep, files::run_file_publishing_scenario),
         Scenario::Attachments => {
-            run_in_directory(dir, "attachments", keep, |directory| attachments::run_attachment_scenario(directory, mib))
+            run_in_scratch_directory(dir, "attachments", keep, |directory| attachments::run_attachment_scenario(directory, mib))
         }
-        Scenario::Formats => run_in_directory(dir, "formats", keep, formats::run),
+        Scenario::Formats => run_in_scratch_directory(dir, "formats", keep, formats::run_formats_scenario),
         Scenario::Standing => {
-            run_in_directory(dir, "standing", keep, |directory| standing::run_membership_scenario(directory, seed))
+            run_in_scratch_directory(dir, "standing", keep, |directory| standing::run_membership_scenario(directory, seed))
         }
-        Scenario::History => run_in_directory(dir, "history", keep, history::run_late_admission_scenario),
-        Scenario::Members => run_in_directory(dir, "members", keep, members::run),
-        Scenario::National => run_in_directory(dir, "national", keep, national::run_national_api_scenario),
-        Scenario::Ring => run_in_directory(dir, "ring", keep, ring::run_misp_ring_scenario),
-        Scenario::Large => run_in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize)),
-        Scenario::Transfers => run_in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed)),
+        Scenario::History => run_in_scratch_directory(dir, "history", keep, history::run_late_admission_scenario),
+        Scenario::Members => run_in_scratch_directory(dir, "members", keep, members::run_contacts_and_associates_scenario),
+        Scenario::National => run_in_scratch_directory(dir, "national", keep, national::run_national_api_scenario),
+        Scenario::Ring => run_in_scratch_directory(dir, "ring", keep, ring::run_misp_ring_scenario),
+        Scenario::Large => run_in_scratch_directory(dir, "large", keep, |directory| large::run_large_event_scenario(directory, attributes as usize)),
+        Scenario::Transfers => run_in_scratch_directory(dir, "transfers", keep, |directory| transfers::run_file_transfer_scenario(directory, seed)),
 
         // `only` selects parts of the scenario. The partner consortium runs the programs in the last `from`.
         Scenario::Bridged => {
-            let only = parse_parts(&only);
-            run_in_directory(dir, "bridged", keep, |directory| {
-                transfers::bridged::run(directory, &only, from.last().map(PathBuf::as_path))
+            let only = parse_parts_or_exit(&only);
+            run_in_scratch_directory(dir, "bridged", keep, |directory| {
+                transfers::bridged::run_bridged_restrictions_scenario(directory, &only, from.last().map(PathBuf::as_path))
             })
         }
-        Scenario::TransferRing => run_in_directory(dir, "transfer-ring", keep, transfer_ring::run),
-        Scenario::Matching => run_in_directory(dir, "matching", keep, matching::run),
-        Scenario::Adoption => run_in_directory(dir, "adoption", keep, |directory| {
-            ten_years::adoption::run(directory, releases.as_deref())
+        Scenario::TransferRing => run_in_scratch_directory(dir, "transfer-ring", keep, transfer_ring::run_bridge_ring_scenario),
+        Scenario::Matching => run_in_scratch_directory(dir, "matching", keep, matching::run_private_matching_scenario),
+        Scenario::Adoption => run_in_scratch_directory(dir, "adoption", keep, |directory| {
+            ten_years::adoption::run_old_consortium_scenario(directory, releases.as_deref())
         }),
         Scenario::Upgrade => {
-            run_in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
+            run_in_scratch_directory(dir, "upgrade", keep, |directory| upgrade::run_upgrade_scenario(directory, &from, releases.as_deref()))
         }
     }
 }
 
-fn print_ports(count: u16) -> Result<()> {
+fn reserve_and_print_ports(count: u16) -> Result<()> {
     let taken: Vec<String> = (0..count).map(|_| Ok(ports::reserve_free_port()?.to_string())).collect::<Result<_>>()?;
     println!("{}", taken.join(" "));
     Ok(())
 }
 
 /// Parses `--only`, whose values depend on the scenario. An unknown one ends the program like any other usage error.
-fn parse_parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
+fn parse_parts_or_exit<P: ValueEnum>(names: &[String]) -> Vec<P> {
     let refuse = |name: &str| -> P {
         let known = P::value_variants().iter().filter_map(|part| Some(part.to_possible_value()?.get_name().to_owned()));
         let message = format!("invalid part `{name}`; this scenario has {}\n", Vec::from_iter(known).join(", "));
@@ -382,7 +382,7 @@ fn parse_parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
 /// Gives a test a scratch directory, runs it as `work`, and cleans up. Without `directory`, a temporary path is
 /// made from `name` and the process id; `work` creates it. The directory is removed on success unless `keep` is
 /// set, and is always kept on failure.
-fn run_in_directory(
+fn run_in_scratch_directory(
     directory: Option<PathBuf>,
     name: &str,
     keep: bool,

@@ -42,7 +42,7 @@ pub(crate) fn create_topology(directory: &Path, name: &str, countries: &[&str]) 
 }
 
 impl<'a> Consortium<'a> {
-    pub(crate) fn start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
+    pub(crate) fn create_and_start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
         let id = founding::found_consortium(&StepReporter::silent(), programs, topology, None)?.consortium;
         Self::start_founded(name, id, programs, topology)
     }
@@ -67,7 +67,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// The file of the roster in force.
-    pub(crate) fn roster(&self) -> PathBuf {
+    pub(crate) fn roster_path(&self) -> PathBuf {
         founding::roster_file(self.topology, self.version)
     }
 
@@ -80,7 +80,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Returns the `roster next` options that add a partner and assign `hub` to it.
-    pub(crate) fn partner_options(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
+    pub(crate) fn prepare_partner_agreement_options(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
         let agreement = self.topology.root.join(format!("agreement-{name}.txt"));
         std::fs::write(&agreement, format!("The agreement of {} with {name}.\n", self.name))?;
         let until = jiff::Zoned::now().date().checked_add(jiff::Span::new().years(1))?;
@@ -98,7 +98,7 @@ impl<'a> Consortium<'a> {
     pub(crate) fn appoint_bridge(&mut self, partners: &[(&str, &str)]) -> Result<()> {
         let mut options = vec![format!("--roles={}=bridge", self.hub(BRIDGE).site.country)];
         for partner in partners {
-            options.extend(self.partner_options(*partner, BRIDGE, "green")?);
+            options.extend(self.prepare_partner_agreement_options(*partner, BRIDGE, "green")?);
         }
         self.change_roster(&options)?;
         add_read_only_account(self.hub(BRIDGE), BRIDGE_ACCOUNT, "--kind organisation")
@@ -106,7 +106,7 @@ impl<'a> Consortium<'a> {
 
     /// Restarts a hub, so that it reads its configuration.
     pub(crate) fn restart_hub(&mut self, n: usize) -> Result<()> {
-        self.network.stop(n)?;
+        self.network.stop_hub(n)?;
         self.network.start_stopped_hub(n)?;
         self.network.wait_until_connected()
     }
@@ -128,20 +128,20 @@ impl<'a> Consortium<'a> {
     }
 
     /// Exports the bundles of all hubs into a new directory.
-    pub(crate) fn export(&mut self, folder: &str) -> Result<Vec<PathBuf>> {
-        self.network.wait_until_equal()?;
+    pub(crate) fn export_hub_bundles(&mut self, folder: &str) -> Result<Vec<PathBuf>> {
+        self.network.wait_until_synchronised()?;
         let directory = self.topology.root.join(folder);
         std::fs::create_dir(&directory)?;
         let export = |hub: Hub<'_>| {
             let bundle = directory.join(hub.site.country.to_lowercase());
-            hub.export(&bundle).map(|_| bundle)
+            hub.export_bundle(&bundle).map(|_| bundle)
         };
         self.network.hubs().map(export).collect()
     }
 
     /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
-    pub(crate) fn replay_bundles(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
-        let replay = audit::replay_with(self.programs, bundles, &self.id, options)?;
+    pub(crate) fn check_bundles_pass_audit(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
+        let replay = audit::run_audit_replay_with_options(self.programs, bundles, &self.id, options)?;
         let name = self.name;
         let verdict = &replay.verdict;
         ensure!(
@@ -156,7 +156,7 @@ impl<'a> Consortium<'a> {
 /// Adds an account that only reads, with these options of `cresset account add`.
 pub(crate) fn add_read_only_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()> {
     let arguments = ["account", "add", name, "--organisation", "National CERT"];
-    hub.run(&Vec::from_iter(arguments.into_iter().chain(options.split(' '))), &[0]).map(drop)
+    hub.run_cli(&Vec::from_iter(arguments.into_iter().chain(options.split(' '))), &[0]).map(drop)
 }
 
 /// Configures a hub to import transfers from `directory`. Returns the transfer key file.
@@ -192,12 +192,12 @@ pub(crate) fn link_bridges(from: &Consortium<'_>, to: &Consortium<'_>) -> Result
 }
 
 /// The status of the incoming transfer from `partner`.
-pub(crate) fn incoming_status(hub: Hub<'_>, partner: &str) -> Result<Value> {
+pub(crate) fn fetch_incoming_transfer_status(hub: Hub<'_>, partner: &str) -> Result<Value> {
     find_transfer_status(hub, "incoming", partner)
 }
 
 /// The status of an outgoing transfer.
-pub(crate) fn outgoing_status(hub: Hub<'_>, name: &str) -> Result<Value> {
+pub(crate) fn fetch_outgoing_transfer_status(hub: Hub<'_>, name: &str) -> Result<Value> {
     find_transfer_status(hub, "outgoing", name)
 }
 

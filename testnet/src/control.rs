@@ -42,14 +42,14 @@ impl ControlConnection {
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&mut self, target: &str) -> Result<T> {
-        self.call(Method::GET, target, Bytes::new()).await
+        self.send_request_for_json(Method::GET, target, Bytes::new()).await
     }
 
     pub(crate) async fn post<T: DeserializeOwned>(&mut self, target: &str, body: Vec<u8>) -> Result<T> {
-        self.call(Method::POST, target, body.into()).await
+        self.send_request_for_json(Method::POST, target, body.into()).await
     }
 
-    async fn call<T: DeserializeOwned>(&mut self, method: Method, target: &str, body: Bytes) -> Result<T> {
+    async fn send_request_for_json<T: DeserializeOwned>(&mut self, method: Method, target: &str, body: Bytes) -> Result<T> {
         self.sender.ready().await?;
         let request = Request::builder().method(method).uri(target).header(hyper::header::HOST, "cresset");
         let answer = self.sender.send_request(request.body(Full::new(body))?).await?;

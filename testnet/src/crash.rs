@@ -75,14 +75,14 @@ pub(crate) fn kill_while_publishing(
 
     std::thread::scope(|scope| {
         // The clients take their files from one queue, and record each acknowledgement in it.
-        let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(|| queue.run_client(hub))).collect();
+        let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(|| queue.publish_queued_files(hub))).collect();
         let reached = queue.wait_for_acknowledgements(moment.acknowledged, &clients);
 
         // This sleep varies where the kill lands: between appends or within one.
         std::thread::sleep(Duration::from_millis(moment.then_ms));
 
         // Kill the hub even if the wait failed.
-        reached.and(network.kill(victim))
+        reached.and(network.kill_hub(victim))
     })?;
 
     // Without any acknowledgement, the round would prove nothing.
@@ -108,7 +108,7 @@ struct PublishQueue<'a> {
 
 impl PublishQueue<'_> {
     /// Publishes the next file until none is left.
-    fn run_client(&self, hub: Hub<'_>) {
+    fn publish_queued_files(&self, hub: Hub<'_>) {
         while let Some(file) = self.files.get(self.next.fetch_add(1, Ordering::SeqCst)) {
             let outcome = hub.try_publish(file, &["--lane", "urgent"]);
             let mut promises = self.promises.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
@@ -140,7 +140,7 @@ pub(crate) fn check_acknowledged_data_present(
     let country = &network.hub(publisher).site.country;
     for n in 0..network.hubs().count() {
         let hub = network.hub(n);
-        let leaves: BTreeSet<String> = hub.leaves(country)?.into_iter().map(|leaf| leaf.leaf_hash).collect();
+        let leaves: BTreeSet<String> = hub.fetch_all_leaves(country)?.into_iter().map(|leaf| leaf.leaf_hash).collect();
         if let Some(lost) = promises.leaf_hashes().into_iter().find(|hash| !leaves.contains(*hash)) {
             bail!("acknowledged leaf {lost} of {country} is not in the log that {} holds", hub.site.name);
         }

@@ -47,12 +47,12 @@ pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedH
     match action {
         DetachedHubAction::Stop => stop_hub(&mut site, Signal::TERM)?,
         DetachedHubAction::Kill => stop_hub(&mut site, Signal::KILL)?,
-        DetachedHubAction::Start => start_hub(&mut topology, &mut site)?,
+        DetachedHubAction::Start => start_hub_and_issuing_service(&mut topology, &mut site)?,
         DetachedHubAction::Restart => {
             stop_hub(&mut site, Signal::TERM)?;
-            start_hub(&mut topology, &mut site)?;
+            start_hub_and_issuing_service(&mut topology, &mut site)?;
         }
-        DetachedHubAction::Configure { toml } => configure_hub(&site, toml)?,
+        DetachedHubAction::Configure { toml } => append_config_and_reload(&site, toml)?,
         DetachedHubAction::AddMachine { directory } => {
             // The network does not record the added machine, so there is nothing to save.
             println!("{:#}", description::describe_hub(&site.create_second_machine_site(absolute_path(directory)?)?));
@@ -74,7 +74,7 @@ fn find_hub_index(topology: &Topology, directory: &Path, country: &str) -> Resul
 }
 
 /// Appends to a hub's configuration. SIGHUP makes a running hub reload it.
-fn configure_hub(site: &HubSite, toml: &str) -> Result<()> {
+fn append_config_and_reload(site: &HubSite, toml: &str) -> Result<()> {
     site.append_config(toml)?;
     if let Some(process) = find_hub_process(site) {
         kill_process(process, Signal::HUP)?;
@@ -83,9 +83,9 @@ fn configure_hub(site: &HubSite, toml: &str) -> Result<()> {
 }
 
 /// Has the officers sign the next version of the roster, and gives it to the hubs that run.
-pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> {
+pub(crate) fn issue_and_import_next_roster(directory: &Path, options: &[String]) -> Result<()> {
     // The officers' configurations name their tokens.
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::load(&absolute_path(directory)?)?;
     let consortium = topology.consortium.as_deref().context("the consortium was never founded")?;
     let mut version = 1;
@@ -102,13 +102,13 @@ pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> 
 }
 
 /// Stops every hub and the issuing service, and removes the network unless it is to be kept.
-pub(crate) fn stop_network(directory: &Path, keep: bool) -> Result<()> {
+pub(crate) fn tear_down_network(directory: &Path, keep: bool) -> Result<()> {
     let mut topology = Topology::load(&absolute_path(directory)?)?;
     for site in topology.hubs.iter_mut().filter(|site| site.pid.is_some()) {
         stop_hub(site, Signal::TERM)?;
         println!("{} stopped.", site.name);
     }
-    if let Some(desk) = find_desk_process(&topology) {
+    if let Some(desk) = find_issuing_service_process(&topology) {
         kill_process(desk, Signal::TERM)?;
         poll_until_some("the issuing service to end", STOP_DEADLINE, || Ok(has_ended(desk).then_some(())))?;
     }
@@ -122,10 +122,10 @@ pub(crate) fn stop_network(directory: &Path, keep: bool) -> Result<()> {
 
 /// Prints a line for each hub.
 pub(crate) fn print_status(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::load(&absolute_path(directory)?)?;
     for site in &topology.hubs {
-        match Hub::new(&programs, site).status() {
+        match Hub::new(&programs, site).fetch_status() {
             Ok(status) => println!(
                 "{:<12} {} peers, {} leaves, {} objects, gate {}",
                 site.name, status.peers, status.size, status.objects, status.gate
@@ -136,12 +136,12 @@ pub(crate) fn print_status(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn start_hub(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
+fn start_hub_and_issuing_service(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
     ensure!(find_hub_process(site).is_none(), "{} is already running", site.name);
     // The hub's configuration names its token.
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     if let (Some(port), Some(consortium), None) =
-        (topology.desk_port, &topology.consortium, find_desk_process(topology))
+        (topology.desk_port, &topology.consortium, find_issuing_service_process(topology))
     {
         let desk = founding::start_issuing_service(&programs, topology, consortium, port, DaemonLifetime::Detached)?;
         topology.desk_pid = Some(desk.detach());
@@ -166,7 +166,7 @@ fn find_hub_process(site: &HubSite) -> Option<Pid> {
     find_process_with_config(site.pid?, &site.config_file())
 }
 
-fn find_desk_process(topology: &Topology) -> Option<Pid> {
+fn find_issuing_service_process(topology: &Topology) -> Option<Pid> {
     find_process_with_config(topology.desk_pid?, &founding::keyholder_file(&topology.issuing_authority))
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn read_last_signing_ms(site: &HubSite) -> Result<Option<f64>> {
 }
 
 /// Objects that the hub took in from others since its start.
-pub(crate) fn objects_received(site: &HubSite) -> Result<Option<u64>> {
+pub(crate) fn read_received_object_count(site: &HubSite) -> Result<Option<u64>> {
     Ok(parse_sample(&scrape_metrics(site)?, "cresset_objects_received_total").map(|count| count as u64))
 }
 
@@ -31,22 +31,22 @@ pub(crate) fn read_metric(site: &HubSite, name: &str) -> Result<f64> {
 }
 
 /// Resident memory of a process in MiB.
-pub(crate) fn resident_mib(pid: u32) -> Option<u64> {
-    memory_mib(pid, "VmRSS:")
+pub(crate) fn read_resident_mib(pid: u32) -> Option<u64> {
+    read_status_field_mib(pid, "VmRSS:")
 }
 
 /// Peak resident memory of a process in MiB.
-pub(crate) fn peak_mib(pid: u32) -> Option<u64> {
-    memory_mib(pid, "VmHWM:")
+pub(crate) fn read_peak_resident_mib(pid: u32) -> Option<u64> {
+    read_status_field_mib(pid, "VmHWM:")
 }
 
 /// The part of the resident memory that is mapped from files: the code of the program and its libraries.
-pub(crate) fn code_mib(pid: u32) -> Option<u64> {
-    memory_mib(pid, "RssFile:")
+pub(crate) fn read_file_mapped_mib(pid: u32) -> Option<u64> {
+    read_status_field_mib(pid, "RssFile:")
 }
 
 /// Processor time that a process has used, in user and kernel mode.
-pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+pub(crate) fn read_cpu_seconds(pid: u32) -> Option<f64> {
     // The unit of `/proc` on Linux, whatever the kernel's own tick.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -55,7 +55,7 @@ pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     times.map(|ticks| Some(ticks.parse::<f64>().ok()? / TICKS_PER_SECOND)).sum()
 }
 
-fn memory_mib(pid: u32, line: &str) -> Option<u64> {
+fn read_status_field_mib(pid: u32, line: &str) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|text| text.strip_prefix(line))?;
     line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib / 1_024)

@@ -42,13 +42,13 @@ pub(crate) fn admit_hub(
     version: u64,
     options: &[&str],
 ) -> Result<PathBuf> {
-    office.create_enrolment_request(site, consortium)?;
+    office.initialise_hub_and_request_enrolment(site, consortium)?;
     let mut files = vec![format!("--request={}", request_file(site).display())];
-    let approvals = office.review_and_approve(std::slice::from_ref(site), consortium, version - 1)?;
+    let approvals = office.review_and_approve_requests(std::slice::from_ref(site), consortium, version - 1)?;
     files.extend(approvals.iter().map(|approval| format!("--approval={}", approval.display())));
     let options = Vec::from_iter(files.iter().map(String::as_str).chain(options.iter().copied()));
     let roster = change_roster(office.programs, office.topology, consortium, version, &options)?;
-    office.admit(site, consortium, version)?;
+    office.issue_welcome_and_finish_enrolment(site, consortium, version)?;
     Ok(roster)
 }
 
@@ -58,7 +58,7 @@ fn issue_next_roster(office: &TestPkiAdmin<'_>, consortium: &str, version: u64, 
     let mut next = office.programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
     run_expecting_exit_codes(office.add_roster_arguments(&mut next, version - 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, version, consortium)?;
+    office.sign_and_assemble_roster(&body, version, consortium)?;
     Ok(office.roster_path(version))
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn renew_roster(
 }
 
 /// Assigns a role to a hub. Returns the roster file.
-pub(crate) fn give_role(
+pub(crate) fn issue_roster_with_role(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
@@ -143,8 +143,8 @@ pub(crate) fn change_roster(
     let mut next = programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
     next.arg("--officer").arg(keyholder_file(&topology.officers[0]));
-    office.run_as(&topology.officers[0], office.add_roster_arguments(&mut next, version - 1, consortium))?;
-    office.sign_and_assemble(&body, version, consortium)?;
+    office.run_with_holder_token(&topology.officers[0], office.add_roster_arguments(&mut next, version - 1, consortium))?;
+    office.sign_and_assemble_roster(&body, version, consortium)?;
     Ok(office.roster_path(version))
 }
 
@@ -161,7 +161,7 @@ pub(crate) fn revoke_hub_certificates(
     command.args(["crl", "--revoke", hub, "--reason", "key-compromise"]);
     command.arg("--issuing").arg(keyholder_file(&topology.issuing_authority));
     command.arg("--ceremony").arg(office.ceremony_directory());
-    office.run_as(&topology.issuing_authority, office.add_roster_arguments(&mut command, version, consortium))?;
+    office.run_with_holder_token(&topology.issuing_authority, office.add_roster_arguments(&mut command, version, consortium))?;
     Ok(office.ceremony_directory().join("issuing.crl"))
 }
 
@@ -178,7 +178,7 @@ pub(crate) fn start_issuing_service(
     command.arg("desk").arg("--issuing").arg(keyholder_file(&topology.issuing_authority));
     command.arg("--ceremony").arg(office.ceremony_directory()).arg("--roster").arg(office.roster_path(1));
     command.args(["--consortium", consortium, "--listen", &format!("127.0.0.1:{port}")]);
-    token::with_token(&mut command, &token::configuration_file(&topology.issuing_authority));
+    token::set_token_environment(&mut command, &token::configuration_file(&topology.issuing_authority));
     Daemon::start_listening(&mut command, &topology.issuing_authority.join("desk.log"), port)
 }
 

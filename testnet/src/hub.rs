@@ -53,11 +53,11 @@ impl<'a> Hub<'a> {
     /// Adds configuration, arguments and token to a bare command.
     pub(crate) fn configure_command(&self, mut command: Command, arguments: &[&str]) -> Command {
         command.arg("--config").arg(self.site.config_file()).args(arguments);
-        token::with_token(&mut command, &token::configuration_file(&self.site.directory));
+        token::set_token_environment(&mut command, &token::configuration_file(&self.site.directory));
         command
     }
 
-    pub(crate) fn run(&self, arguments: &[&str], accepted: &[i32]) -> Result<Output> {
+    pub(crate) fn run_cli(&self, arguments: &[&str], accepted: &[i32]) -> Result<Output> {
         run_expecting_exit_codes(&mut self.command(arguments), accepted).with_context(|| self.error_context())
     }
 
@@ -66,11 +66,11 @@ impl<'a> Hub<'a> {
         Ok(capture_output(&mut self.command(&["status"]))?.status.code() != Some(UNREACHABLE))
     }
 
-    pub(crate) fn status(&self) -> Result<Status> {
+    pub(crate) fn fetch_status(&self) -> Result<Status> {
         self.run_json(&["status"])
     }
 
-    pub(crate) fn peers(&self) -> Result<Vec<Peer>> {
+    pub(crate) fn fetch_peers(&self) -> Result<Vec<Peer>> {
         Ok(self.run_json::<Peers>(&["peers"])?.peers)
     }
 
@@ -81,24 +81,24 @@ impl<'a> Hub<'a> {
 
     /// Publishes a file, and fails unless it is acknowledged.
     pub(crate) fn publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutput> {
-        let output = run_expecting_exit_codes(&mut self.publish_command(file, options), &[0, PENDING])
+        let output = run_expecting_exit_codes(&mut self.build_publish_command(file, options), &[0, PENDING])
             .with_context(|| self.error_context())?;
-        parse(&output)
+        parse_json_output(&output)
     }
 
     /// Publishes a file, tolerating a rejection or a crash of the hub.
     pub(crate) fn try_publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutcome> {
-        let output = capture_output(&mut self.publish_command(file, options))?;
+        let output = capture_output(&mut self.build_publish_command(file, options))?;
         match output.status.code() {
-            Some(0 | PENDING) => Ok(PublishOutcome::Acknowledged(parse(&output)?)),
+            Some(0 | PENDING) => Ok(PublishOutcome::Acknowledged(parse_json_output(&output)?)),
             _ => Ok(PublishOutcome::Refused),
         }
     }
 
     /// The object as this hub holds it; `None` if it does not.
     pub(crate) fn fetch_object(&self, uuid: &str) -> Result<Option<ShowOutput>> {
-        let output = self.run(&["--json", "show", uuid], &[0, NOT_FOUND])?;
-        if output.status.success() { parse(&output).map(Some) } else { Ok(None) }
+        let output = self.run_cli(&["--json", "show", uuid], &[0, NOT_FOUND])?;
+        if output.status.success() { parse_json_output(&output).map(Some) } else { Ok(None) }
     }
 
     /// The newest thousand objects that the hub serves.
@@ -108,9 +108,9 @@ impl<'a> Hub<'a> {
 
     /// How many objects with this value the hub holds.
     pub(crate) fn count_search_hits(&self, value: &str) -> Result<usize> {
-        let output = self.run(&["--json", "search", value], &[0, NOT_FOUND])?;
+        let output = self.run_cli(&["--json", "search", value], &[0, NOT_FOUND])?;
         if output.status.success() {
-            Ok(parse::<SearchCommandJson>(&output)?.values.iter().map(|value| value.objects.len()).sum())
+            Ok(parse_json_output::<SearchCommandJson>(&output)?.values.iter().map(|value| value.objects.len()).sum())
         } else {
             Ok(0)
         }
@@ -123,7 +123,7 @@ impl<'a> Hub<'a> {
     }
 
     /// Every leaf of this hub's copy of a log.
-    pub(crate) fn leaves(&self, origin: &str) -> Result<Vec<Leaf>> {
+    pub(crate) fn fetch_all_leaves(&self, origin: &str) -> Result<Vec<Leaf>> {
         let mut leaves: Vec<Leaf> = Vec::new();
         loop {
             let from = leaves.last().map_or(0, |leaf| leaf.index + 1).to_string();
@@ -136,18 +136,18 @@ impl<'a> Hub<'a> {
         }
     }
 
-    pub(crate) fn export(&self, directory: &Path) -> Result<ExportOutput> {
+    pub(crate) fn export_bundle(&self, directory: &Path) -> Result<ExportOutput> {
         let mut command = self.command(&["--json", "export"]);
-        parse(&run_expecting_exit_codes(command.arg(directory), &[0]).with_context(|| self.error_context())?)
+        parse_json_output(&run_expecting_exit_codes(command.arg(directory), &[0]).with_context(|| self.error_context())?)
     }
 
-    pub(crate) fn fsck(&self) -> Result<Fsck> {
-        parse(&self.run(&["--json", "log", "fsck"], &[0, INTEGRITY])?)
+    pub(crate) fn run_fsck(&self) -> Result<Fsck> {
+        parse_json_output(&self.run_cli(&["--json", "log", "fsck"], &[0, INTEGRITY])?)
     }
 
     /// Repairs the database of a stopped hub.
-    pub(crate) fn repair(&self) -> Result<Fsck> {
-        parse(&self.run(&["--json", "log", "fsck", "--repair"], &[0, INTEGRITY])?)
+    pub(crate) fn repair_database(&self) -> Result<Fsck> {
+        parse_json_output(&self.run_cli(&["--json", "log", "fsck", "--repair"], &[0, INTEGRITY])?)
     }
 
     /// Backs up a running hub.
@@ -156,7 +156,7 @@ impl<'a> Hub<'a> {
     }
 
     /// Restores the newest backup into a data directory without a database.
-    pub(crate) fn restore(&self, directory: &Path) -> Result<()> {
+    pub(crate) fn restore_backup(&self, directory: &Path) -> Result<()> {
         run_expecting_exit_codes(self.command(&["restore"]).arg(directory), &[0]).map(drop)
     }
 
@@ -166,7 +166,7 @@ impl<'a> Hub<'a> {
         command.arg("--recovery-key").arg(self.site.directory.join("recovery.key"));
         command.arg("--welcome").arg(self.site.directory.join("welcome.cbor"));
         // Exit code 3 means a partial recovery; the output lists what is missing.
-        parse(&run_expecting_exit_codes(&mut command, &[0, PENDING]).with_context(|| self.error_context())?)
+        parse_json_output(&run_expecting_exit_codes(&mut command, &[0, PENDING]).with_context(|| self.error_context())?)
     }
 
     /// Asks for the next generation of its log after a fork.
@@ -203,7 +203,7 @@ impl<'a> Hub<'a> {
         Ok(())
     }
 
-    fn publish_command(&self, file: &Path, options: &[&str]) -> Command {
+    fn build_publish_command(&self, file: &Path, options: &[&str]) -> Command {
         let mut command = self.command(&["--json", "publish"]);
         command.arg(file).args(options);
         command
@@ -211,13 +211,13 @@ impl<'a> Hub<'a> {
 
     /// Runs a command and returns its text output.
     pub(crate) fn run_text(&self, arguments: &[&str]) -> Result<String> {
-        Ok(String::from_utf8_lossy(&self.run(arguments, &[0])?.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&self.run_cli(arguments, &[0])?.stdout).into_owned())
     }
 
     /// Runs a command with `--json` and parses its output.
     pub(crate) fn run_json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
-        parse(&self.run(&arguments, &[0])?)
+        parse_json_output(&self.run_cli(&arguments, &[0])?)
     }
 
     fn error_context(&self) -> String {
@@ -225,6 +225,6 @@ impl<'a> Hub<'a> {
     }
 }
 
-fn parse<T: DeserializeOwned>(output: &Output) -> Result<T> {
+fn parse_json_output<T: DeserializeOwned>(output: &Output) -> Result<T> {
     serde_json::from_slice(&output.stdout).context("unexpected JSON output")
 }

@@ -89,7 +89,7 @@ pub(crate) fn refresh_offer(network: &mut Network<'_>, holder: usize, asker: usi
 
 /// Runs `cresset match ask` or `show`, and checks that the exit code agrees with the verdict.
 pub(crate) fn run_query(hub: Hub<'_>, arguments: &[&str]) -> Result<Query> {
-    let output = hub.run(&[&["--json", "match"], arguments].concat(), &[0, PENDING, NOT_FOUND])?;
+    let output = hub.run_cli(&[&["--json", "match"], arguments].concat(), &[0, PENDING, NOT_FOUND])?;
     let query: Query = serde_json::from_slice(&output.stdout).with_context(|| {
         format!("no query: {}", String::from_utf8_lossy(&[output.stdout.clone(), output.stderr].concat()))
     })?;

@@ -57,7 +57,7 @@ impl<'a> Network<'a> {
 
     /// Starts all hubs before any has answered, and waits for them.
     pub(crate) fn start_all(&mut self) -> Result<()> {
-        (0..self.daemons.len()).try_for_each(|n| self.launch(n))?;
+        (0..self.daemons.len()).try_for_each(|n| self.spawn_hub_daemon(n))?;
         (0..self.daemons.len()).try_for_each(|n| self.wait_until_answering(n))
     }
 
@@ -81,13 +81,13 @@ impl<'a> Network<'a> {
 
     /// Starts a hub that was stopped or killed, and waits until it answers.
     pub(crate) fn start_stopped_hub(&mut self, n: usize) -> Result<()> {
-        self.launch(n)?;
+        self.spawn_hub_daemon(n)?;
         self.wait_until_answering(n)
     }
 
     /// Starts a hub. Returns false if it exits before responding.
     pub(crate) fn try_start_hub(&mut self, n: usize) -> Result<bool> {
-        self.launch(n)?;
+        self.spawn_hub_daemon(n)?;
         let hub = self.hub(n);
         let daemon = self.daemons[n].as_mut().context("the hub is not running")?;
         poll_until_some(&format!("{} to answer or to end", hub.site.name), START_DEADLINE, || {
@@ -100,22 +100,22 @@ impl<'a> Network<'a> {
 
     /// Kills all at once, then starts them all before any has answered.
     pub(crate) fn kill_and_restart_all(&mut self) -> Result<()> {
-        (0..self.daemons.len()).try_for_each(|n| self.kill(n))?;
+        (0..self.daemons.len()).try_for_each(|n| self.kill_hub(n))?;
         self.start_all()
     }
 
     /// Stops a hub gracefully with SIGTERM.
-    pub(crate) fn stop(&mut self, n: usize) -> Result<()> {
+    pub(crate) fn stop_hub(&mut self, n: usize) -> Result<()> {
         let daemon = self.daemons[n].take().context("the hub is not running")?;
         daemon.stop().with_context(|| describe_failure(&self.topology.hubs[n], "did not stop"))
     }
 
-    pub(crate) fn kill(&mut self, n: usize) -> Result<()> {
+    pub(crate) fn kill_hub(&mut self, n: usize) -> Result<()> {
         self.daemons[n].take().context("the hub is not running")?.kill()
     }
 
     pub(crate) fn stop_all(&mut self) -> Result<()> {
-        self.running_hubs().into_iter().try_for_each(|n| self.stop(n))
+        self.running_hubs().into_iter().try_for_each(|n| self.stop_hub(n))
     }
 
     /// Waits until every running hub is connected to every other and may sign.
@@ -124,7 +124,7 @@ impl<'a> Network<'a> {
         for n in self.running_hubs() {
             let what = format!("{} to connect to {peers} hubs and open its log", self.topology.hubs[n].name);
             self.wait_for(n, &what, CONNECT_DEADLINE, |hub| {
-                let status = hub.status()?;
+                let status = hub.fetch_status()?;
                 let ready = status.peers >= peers && status.gate == "open" && status.signed_size > 0;
                 if !ready {
                     bail!("it has {} peers, gate {}, {} signed leaves", status.peers, status.gate, status.signed_size);
@@ -137,7 +137,7 @@ impl<'a> Network<'a> {
 
     /// Waits until every running hub holds every running hub's log with the same root, and has nothing left to
     /// fetch or sign.
-    pub(crate) fn wait_until_equal(&mut self) -> Result<()> {
+    pub(crate) fn wait_until_synchronised(&mut self) -> Result<()> {
         let running = self.running_hubs();
         for &owner in &running {
             for &n in &running {
@@ -160,7 +160,7 @@ impl<'a> Network<'a> {
                 bail!("it holds {} of {} leaves", mirror.0, original.0);
             }
 
-            let status = hub.status()?;
+            let status = hub.fetch_status()?;
             if status.lag > 0 || status.envelopes_missing > 0 || status.signed_size < status.size {
                 bail!("{} leaves and {} envelopes are missing", status.lag, status.envelopes_missing);
             }
@@ -207,7 +207,7 @@ impl<'a> Network<'a> {
         self.daemons.iter().enumerate().filter(|(_, daemon)| daemon.is_some()).map(|(n, _)| n).collect()
     }
 
-    fn launch(&mut self, n: usize) -> Result<()> {
+    fn spawn_hub_daemon(&mut self, n: usize) -> Result<()> {
         let hub = self.hub(n);
         let mut command = hub.configure_command(hub.programs.daemon_command("cresset", self.lifetime), &["run"]);
         if let Some(namespace) = hub.site.namespace {
@@ -220,7 +220,7 @@ impl<'a> Network<'a> {
 
     fn wait_until_answering(&mut self, n: usize) -> Result<()> {
         let what = format!("{} to answer", self.topology.hubs[n].name);
-        self.wait_for(n, &what, START_DEADLINE, |hub| hub.status().map(Some)).map(drop)
+        self.wait_for(n, &what, START_DEADLINE, |hub| hub.fetch_status().map(Some)).map(drop)
     }
 }
 

@@ -40,7 +40,7 @@ impl Officers<'_> {
         command.args(["roster", "next", "--remove", &hub.country, "--out"]).arg(&body);
         let office = self.pki_admin();
         run_program(office.add_roster_arguments(&mut command, self.version, self.consortium), &[0])?;
-        office.sign_and_assemble(&body, next, self.consortium)?;
+        office.sign_and_assemble_roster(&body, next, self.consortium)?;
         let chain = office.roster_path(next);
         self.version = next;
         Ok(chain)
@@ -50,7 +50,7 @@ impl Officers<'_> {
         let holder = &self.topology.officers[officer];
         command.arg("--officer").arg(keyholder_file(holder)).arg("--out").arg(file);
         let office = self.pki_admin();
-        office.run_as(holder, office.add_roster_arguments(&mut command, self.version, self.consortium)).map(drop)
+        office.run_with_holder_token(holder, office.add_roster_arguments(&mut command, self.version, self.consortium)).map(drop)
     }
 
     fn pki_admin(&self) -> TestPkiAdmin<'_> {

@@ -39,7 +39,7 @@ impl TestPkiAdmin<'_> {
     pub(crate) fn run_ceremony(&self, story: &StepReporter) -> Result<String> {
         let all_tokens = self.create_ceremony_tokens()?;
         let mut command = self.build_ceremony_command()?;
-        run_expecting_exit_codes(token::with_token(&mut command, &all_tokens), &[0])?;
+        run_expecting_exit_codes(token::set_token_environment(&mut command, &all_tokens), &[0])?;
 
         let id_file = self.ceremony_directory().join("consortium.id");
         let text = std::fs::read_to_string(&id_file).with_context(|| format!("`{}` is missing", id_file.display()))?;
@@ -55,7 +55,7 @@ impl TestPkiAdmin<'_> {
             authorities.into_iter().chain(&self.topology.officers).map(PathBuf::as_path).collect();
         for directory in &holders {
             let label = directory.file_name().unwrap_or_default().to_string_lossy();
-            token::create(self.programs, directory, &label)?;
+            token::configure_and_initialise_token(self.programs, directory, &label)?;
             self.write_keyholder_config(directory, &label)?;
         }
 
@@ -105,17 +105,17 @@ impl TestPkiAdmin<'_> {
         group: Option<GroupPlan<'_>>,
     ) -> Result<Option<String>> {
         for site in &self.topology.hubs {
-            self.create_enrolment_request(site, consortium)
+            self.initialise_hub_and_request_enrolment(site, consortium)
                 .with_context(|| format!("cannot create the enrolment request of {}", site.name))?;
         }
         story.print_text("Each hub generates its keys and signs an enrolment request with them.");
 
-        let approvals = self.review_and_approve(&self.topology.hubs, consortium, 0)?;
+        let approvals = self.review_and_approve_requests(&self.topology.hubs, consortium, 0)?;
         story.print_text(&format!("{} officers review and approve each request.", self.quorum()));
 
         let group_id = self.write_first_roster(consortium, &approvals, group)?;
         for site in &self.topology.hubs {
-            self.admit(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
+            self.issue_welcome_and_finish_enrolment(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
         }
         self.report_first_roster(story, group);
         Ok(group_id)
@@ -140,11 +140,11 @@ impl TestPkiAdmin<'_> {
         }
     }
 
-    pub(crate) fn create_enrolment_request(&self, site: &HubSite, consortium: &str) -> Result<()> {
-        token::create(self.programs, &site.directory, &site.domain)?;
+    pub(crate) fn initialise_hub_and_request_enrolment(&self, site: &HubSite, consortium: &str) -> Result<()> {
+        token::configure_and_initialise_token(self.programs, &site.directory, &site.domain)?;
         site.write_config(&self.programs.softtoken)?;
         let hub = Hub::new(self.programs, site);
-        hub.run(&["init", "--consortium", consortium], &[0])?;
+        hub.run_cli(&["init", "--consortium", consortium], &[0])?;
 
         let act = site.directory.join("designation-act.txt");
         std::fs::write(&act, format!("{} designates {} as its national hub.\n", site.name, site.domain))
@@ -169,7 +169,7 @@ impl TestPkiAdmin<'_> {
         command
     }
 
-    pub(crate) fn review_and_approve(&self, sites: &[HubSite], consortium: &str, version: u64) -> Result<Vec<PathBuf>> {
+    pub(crate) fn review_and_approve_requests(&self, sites: &[HubSite], consortium: &str, version: u64) -> Result<Vec<PathBuf>> {
         let mut approvals = Vec::new();
         for site in sites {
             let mut review = self.programs.command("cresset-pki");
@@ -181,7 +181,7 @@ impl TestPkiAdmin<'_> {
                 let mut command = self.programs.command("cresset-pki");
                 command.arg("approve").arg(request_file(site)).arg("--officer").arg(keyholder_file(officer));
                 command.arg("--out").arg(&approval);
-                self.run_as(officer, self.add_roster_arguments(&mut command, version, consortium))?;
+                self.run_with_holder_token(officer, self.add_roster_arguments(&mut command, version, consortium))?;
                 approvals.push(approval);
             }
         }
@@ -199,7 +199,7 @@ impl TestPkiAdmin<'_> {
         let mut next = self.build_first_roster_command(&body, approvals, group);
         let written = run_expecting_exit_codes(self.add_roster_arguments(&mut next, 0, consortium), &[0])?;
 
-        self.sign_and_assemble(&body, 1, consortium)?;
+        self.sign_and_assemble_roster(&body, 1, consortium)?;
         match group {
             Some(_) => Ok(Some(parse_group_id(&written)?)),
             None => Ok(None),
@@ -226,7 +226,7 @@ impl TestPkiAdmin<'_> {
     }
 
     /// Has a quorum of officers sign `body`, and appends it to the roster chain.
-    pub(crate) fn sign_and_assemble(&self, body: &Path, version: u64, consortium: &str) -> Result<()> {
+    pub(crate) fn sign_and_assemble_roster(&self, body: &Path, version: u64, consortium: &str) -> Result<()> {
         let before = version - 1;
         let mut assemble = self.programs.command("cresset-pki");
         assemble.args(["roster", "assemble"]).arg(body).arg("--out").arg(self.roster_path(version));
@@ -235,14 +235,14 @@ impl TestPkiAdmin<'_> {
             let mut sign = self.programs.command("cresset-pki");
             sign.args(["roster", "sign", "--yes"]).arg(body).arg("--officer").arg(keyholder_file(officer));
             sign.arg("--out").arg(&signature);
-            self.run_as(officer, self.add_roster_arguments(&mut sign, before, consortium))?;
+            self.run_with_holder_token(officer, self.add_roster_arguments(&mut sign, before, consortium))?;
             assemble.arg("--signature").arg(&signature);
         }
         run_expecting_exit_codes(self.add_roster_arguments(&mut assemble, before, consortium), &[0])?;
         Ok(())
     }
 
-    pub(crate) fn admit(&self, site: &HubSite, consortium: &str, version: u64) -> Result<()> {
+    pub(crate) fn issue_welcome_and_finish_enrolment(&self, site: &HubSite, consortium: &str, version: u64) -> Result<()> {
         let welcome = self.issue_welcome_bundle(site, consortium, version, &request_file(site), "welcome")?;
         let mut finish = Hub::new(self.programs, site).command(&["enrol", "finish"]);
         run_expecting_exit_codes(finish.arg(&welcome), &[0])?;
@@ -263,12 +263,12 @@ impl TestPkiAdmin<'_> {
         issue.arg("issue").arg("--issuing").arg(keyholder_file(&self.topology.issuing_authority));
         issue.arg("--ceremony").arg(self.ceremony_directory()).arg("--request").arg(request);
         issue.arg("--certificate").arg(site.directory.join(format!("{name}.pem"))).arg("--welcome").arg(&welcome);
-        self.run_as(&self.topology.issuing_authority, self.add_roster_arguments(&mut issue, version, consortium))?;
+        self.run_with_holder_token(&self.topology.issuing_authority, self.add_roster_arguments(&mut issue, version, consortium))?;
         Ok(welcome)
     }
 
-    pub(crate) fn run_as(&self, holder: &Path, command: &mut Command) -> Result<Output> {
-        run_expecting_exit_codes(token::with_token(command, &token::configuration_file(holder)), &[0])
+    pub(crate) fn run_with_holder_token(&self, holder: &Path, command: &mut Command) -> Result<Output> {
+        run_expecting_exit_codes(token::set_token_environment(command, &token::configuration_file(holder)), &[0])
     }
 
     pub(crate) fn add_roster_arguments<'c>(

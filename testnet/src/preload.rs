@@ -42,16 +42,16 @@ pub(crate) struct ShiftedClock {
 impl ShiftedClock {
     /// Creates a clock with no offset.
     pub(crate) fn create(directory: &Path) -> Result<Self> {
-        Self::with_library(directory, build_library(directory, "shifted_clock", SHIFTED_CLOCK)?)
+        Self::create_with_library(directory, build_library(directory, "shifted_clock", SHIFTED_CLOCK)?)
     }
 
     /// A clock for all programs that can also [skip](Self::advance_wall_and_monotonic) time.
     pub(crate) fn create_skippable(directory: &Path) -> Result<Self> {
-        Ok(Self::with_library(directory, build_library(directory, "skipping_clock", SKIPPING_CLOCK)?)?
-            .for_all_programs())
+        Ok(Self::create_with_library(directory, build_library(directory, "skipping_clock", SKIPPING_CLOCK)?)?
+            .enable_for_all_programs())
     }
 
-    fn with_library(directory: &Path, library: PathBuf) -> Result<Self> {
+    fn create_with_library(directory: &Path, library: PathBuf) -> Result<Self> {
         let file = directory.join("clock");
         File::create_new(&file)?.set_len(CLOCK_FILE_BYTES)?;
         Ok(Self { library, file, is_for_all_programs: false })
@@ -61,7 +61,7 @@ impl ShiftedClock {
     /// boundary by chance, because the leaves written there would be lost.
     pub(crate) fn create_early_in_slot(directory: &Path) -> Result<Self> {
         const INTO_SLOT_S: i64 = 30;
-        let clock = Self::create(directory)?.for_all_programs();
+        let clock = Self::create(directory)?.enable_for_all_programs();
         let now = clock.now()?;
         clock.set_to(now - (now - INTO_SLOT_S) % SLOT_S.cast_signed())?;
         Ok(clock)
@@ -73,41 +73,41 @@ impl ShiftedClock {
     }
 
     /// Applies the clock to commands too, so that keys and certificates carry the shifted time.
-    pub(crate) fn for_all_programs(self) -> Self {
+    pub(crate) fn enable_for_all_programs(self) -> Self {
         Self { is_for_all_programs: true, ..self }
     }
 
     /// Sets the clock `days` ahead of real time.
-    pub(crate) fn set_ahead(&self, days: i64) -> Result<()> {
-        self.write(OFFSET_AT, days * DAY_SECONDS)
+    pub(crate) fn set_offset_days(&self, days: i64) -> Result<()> {
+        self.write_clock_field(OFFSET_AT, days * DAY_SECONDS)
     }
 
     /// Sets it to a POSIX time, from which it runs on.
     pub(crate) fn set_to(&self, time: i64) -> Result<()> {
-        self.write(OFFSET_AT, time - self.now_without_offset()?)
+        self.write_clock_field(OFFSET_AT, time - self.now_without_offset()?)
     }
 
     /// The POSIX time that it shows.
     pub(crate) fn now(&self) -> Result<i64> {
-        Ok(self.now_without_offset()? + self.read(OFFSET_AT)?)
+        Ok(self.now_without_offset()? + self.read_clock_field(OFFSET_AT)?)
     }
 
     /// Advances the wall clock and the monotonic clock. A program's timers notice it when the program gets SIGURG.
     pub(crate) fn advance_wall_and_monotonic(&self, time: Duration) -> Result<()> {
-        self.write(SKIPPED_AT, self.read(SKIPPED_AT)? + i64::try_from(time.as_nanos())?)
+        self.write_clock_field(SKIPPED_AT, self.read_clock_field(SKIPPED_AT)? + i64::try_from(time.as_nanos())?)
     }
 
     fn now_without_offset(&self) -> Result<i64> {
-        Ok((jiff::Timestamp::now() + jiff::SignedDuration::from_nanos(self.read(SKIPPED_AT)?)).as_second())
+        Ok((jiff::Timestamp::now() + jiff::SignedDuration::from_nanos(self.read_clock_field(SKIPPED_AT)?)).as_second())
     }
 
-    fn read(&self, position: u64) -> Result<i64> {
+    fn read_clock_field(&self, position: u64) -> Result<i64> {
         let mut bytes = [0; 8];
         File::open(&self.file)?.read_exact_at(&mut bytes, position)?;
         Ok(i64::from_ne_bytes(bytes))
     }
 
-    fn write(&self, position: u64, value: i64) -> Result<()> {
+    fn write_clock_field(&self, position: u64, value: i64) -> Result<()> {
         let file = File::options().write(true).open(&self.file)?;
         Ok(file.write_all_at(&value.to_ne_bytes(), position)?)
     }

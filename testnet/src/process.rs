@@ -47,7 +47,7 @@ pub(crate) struct Programs {
 impl Programs {
     /// Finds the programs beside this one (or in `CRESSET_BIN`) and the softtoken in `CRESSET_SOFTTOKEN`.
     pub(crate) fn locate() -> Result<Self> {
-        let programs = Self::with_keys_in_files()?;
+        let programs = Self::locate_without_token()?;
         let softtoken = std::env::var_os("CRESSET_SOFTTOKEN").map(PathBuf::from).filter(|path| path.is_file());
         let softtoken =
             softtoken.context("software token not found\nhint: make softtoken, or set CRESSET_SOFTTOKEN")?;
@@ -55,12 +55,12 @@ impl Programs {
     }
 
     /// For demonstrations, which run anywhere: the module in `CRESSET_SOFTTOKEN`, else SoftHSM2, else keys in files.
-    pub(crate) fn with_any_token() -> Result<Self> {
+    pub(crate) fn locate_with_optional_token() -> Result<Self> {
         if std::env::var_os("CRESSET_SOFTTOKEN").is_some() {
             return Self::locate();
         }
         let softtoken = SOFTHSM.iter().map(PathBuf::from).find(|module| module.is_file());
-        Ok(Self { softtoken, ..Self::with_keys_in_files()? })
+        Ok(Self { softtoken, ..Self::locate_without_token()? })
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -68,7 +68,7 @@ impl Programs {
     }
 
     /// Finds the programs, and keeps keys in files instead of tokens.
-    pub(crate) fn with_keys_in_files() -> Result<Self> {
+    pub(crate) fn locate_without_token() -> Result<Self> {
         let beside = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
         let directory = std::env::var_os("CRESSET_BIN").map(PathBuf::from).or_else(beside);
         let directory = directory.context("cannot locate the programs\nhint: set CRESSET_BIN")?;
@@ -101,7 +101,7 @@ impl Programs {
             DaemonLifetime::Story => command_killed_with_parent(&self.directory.join(program)),
             DaemonLifetime::Detached => self.command(program),
         };
-        command.envs(service_environment());
+        command.envs(parse_service_environment());
         command.envs(self.reports_allocations.then_some(("MALLOC_CONF", "stats_print:true,stats_print_opts:gdablxeh")));
         command.envs(self.clock.iter().flat_map(ShiftedClock::environment));
         command
@@ -109,7 +109,7 @@ impl Programs {
 }
 
 /// The environment variables of the packaged systemd unit.
-fn service_environment() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn parse_service_environment() -> impl Iterator<Item = (&'static str, &'static str)> {
     let settings = SERVICE.lines().filter_map(|line| line.strip_prefix("Environment="));
     settings.flat_map(str::split_whitespace).filter_map(|setting| setting.split_once('='))
 }
@@ -135,7 +135,7 @@ pub(crate) fn command_in_namespace(holder: u32, command: &Command) -> Command {
 
 /// Runs a command, and fails unless its exit code is in `accepted`.
 pub(crate) fn run_expecting_exit_codes(command: &mut Command, accepted: &[i32]) -> Result<Output> {
-    let line = describe(command);
+    let line = format_command_line(command);
     let output = capture_output(command).with_context(|| format!("cannot run {line}"))?;
     match output.status.code() {
         Some(code) if accepted.contains(&code) => Ok(output),
@@ -163,7 +163,7 @@ pub(crate) fn capture_output_within(command: &mut Command, deadline: Duration) -
 }
 
 /// A command as people would type it, without its environment.
-fn describe(command: &Command) -> String {
+fn format_command_line(command: &Command) -> String {
     let parts = std::iter::once(command.get_program()).chain(command.get_args());
     let words: Vec<_> = parts.map(|part| part.to_string_lossy().into_owned()).collect();
     format!("`{}`", words.join(" "))

@@ -9,13 +9,13 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// Publishes the sample event from the first hub to the group and the last hub.
-pub(crate) fn publish(story: &StepReporter, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
+pub(crate) fn publish_sample_event(story: &StepReporter, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
     let event = fixture::write_beacon(&topology.root, group)?;
     let mut options = vec!["--group", group];
     if let [_, .., last] = topology.hubs.as_slice() {
         options.extend(["--to", &last.country]);
         network.hub(0).publish(&event, &options)?;
-        network.wait_until_equal()?;
+        network.wait_until_synchronised()?;
         story.print_text(&format!("{} published; its TLP:RED part went to {} only.", event.display(), last.name));
     }
     Ok(())

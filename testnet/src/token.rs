@@ -26,14 +26,14 @@ pub(crate) fn configuration_file(directory: &Path) -> PathBuf {
 }
 
 /// Makes the token of a directory, unless keys are in files.
-pub(crate) fn create(programs: &Programs, directory: &Path, label: &str) -> Result<()> {
+pub(crate) fn configure_and_initialise_token(programs: &Programs, directory: &Path, label: &str) -> Result<()> {
     write_configuration(&configuration_file(directory), &[directory])?;
     let Some(module) = &programs.softtoken else { return Ok(()) };
     let mut command = programs.command("cresset-pki");
     command.args(["token", "init", "--label", label, "--module"]).arg(module);
     // Test networks use the same PIN for the user and the security officer.
     command.arg("--so-pin-file").arg(pin_file(directory)).arg("--pin-file").arg(pin_file(directory));
-    run_expecting_exit_codes(with_token(&mut command, &configuration_file(directory)), &[0])
+    run_expecting_exit_codes(set_token_environment(&mut command, &configuration_file(directory)), &[0])
         .with_context(|| format!("cannot make the token `{label}`"))?;
     Ok(())
 }
@@ -52,7 +52,7 @@ pub(crate) fn write_configuration(path: &Path, directories: &[&Path]) -> Result<
 }
 
 /// Lets a command see the tokens of a configuration file, and no others.
-pub(crate) fn with_token<'a>(command: &'a mut Command, configuration: &Path) -> &'a mut Command {
+pub(crate) fn set_token_environment<'a>(command: &'a mut Command, configuration: &Path) -> &'a mut Command {
     command.envs(environment(configuration))
 }
 

@@ -154,7 +154,7 @@ impl Topology {
 
         // Each key holder needs a folder for its software key store (token).
         for directory in topology.officers.iter().chain([&topology.root_authority, &topology.issuing_authority]) {
-            make_token_folder(directory)?;
+            create_directory_with_pin(directory)?;
         }
         topology.save()?;
         Ok(topology)
@@ -193,7 +193,7 @@ impl HubSite {
     /// ports. The hub is not yet configured or started.
     pub(crate) fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
         let directory = root.join(country.to_lowercase());
-        make_token_folder(&directory)?;
+        create_directory_with_pin(&directory)?;
 
         // One port each for other hubs, for metrics, and for the HTTPS API of the country's own tools.
         let [port, metrics_port, national_port] = ports::reserve_free_ports()?;
@@ -242,7 +242,7 @@ impl HubSite {
     }
 
     /// A duplicate of this hub in another directory and on other ports, like a forgotten standby.
-    pub(crate) fn duplicate_in(&self, directory: PathBuf) -> Result<Self> {
+    pub(crate) fn clone_with_directory_and_ports(&self, directory: PathBuf) -> Result<Self> {
         let [port, metrics_port, national_port] = ports::reserve_free_ports()?;
         Ok(Self { directory, port, metrics_port, national_port, pid: None, ..self.clone() })
     }
@@ -253,7 +253,7 @@ impl HubSite {
         created.with_context(|| format!("cannot create `{}`", directory.display()))?;
         let console_port = self.console_port.map(|_| ports::reserve_free_port()).transpose()?;
         let machine =
-            Self { console_port, first_machine: Some(self.directory.clone()), ..self.duplicate_in(directory)? };
+            Self { console_port, first_machine: Some(self.directory.clone()), ..self.clone_with_directory_and_ports(directory)? };
 
         let mut text = std::fs::read_to_string(self.config_file())?;
         for (old, new) in self.ports().zip(machine.ports()) {
@@ -360,7 +360,7 @@ pub(crate) fn pin_file(directory: &Path) -> PathBuf {
 }
 
 /// A directory for a token, with its PIN.
-pub(crate) fn make_token_folder(directory: &Path) -> Result<()> {
+pub(crate) fn create_directory_with_pin(directory: &Path) -> Result<()> {
     create_directory(directory)?;
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(0o600).open(pin_file(directory));

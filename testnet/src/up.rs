@@ -61,11 +61,11 @@ pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
     topology.desk_port = Some(desk_port);
 
     // A month of invented traffic needs a clock that starts in the past.
-    programs.clock = if options.month { Some(month::create_clock(&topology.root)?) } else { None };
+    programs.clock = if options.month { Some(month::create_clock_at_month_start(&topology.root)?) } else { None };
 
     // With `--json`, standard output is reserved for the result.
     let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
-    let (consortium, group) = found_with_group(&story, &programs, &topology, &options.group)?;
+    let (consortium, group) = create_consortium_with_group(&story, &programs, &topology, &options.group)?;
     let group_uuid = fixture::hyphenated(&group)?;
     story.print_text(&format!("The sharing group has the UUID {group_uuid}."));
     topology.consortium = Some(consortium.clone());
@@ -78,7 +78,7 @@ pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
     // The network borrows `topology`, so process ids and API keys go into a copy.
     let mut running = topology.clone();
     let mut network =
-        story.run_step("Start the hubs", || start_hubs(&story, &programs, &topology, &mut running, options))?;
+        story.run_step("Start the hubs", || start_hubs_and_add_accounts(&story, &programs, &topology, &mut running, options))?;
 
     // Add the demonstration data that was asked for.
     if let Some(clock) = &programs.clock {
@@ -101,7 +101,7 @@ pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
 }
 
 fn locate_programs(options: &Options) -> Result<Programs> {
-    if options.keys_in_files { Programs::with_keys_in_files() } else { Programs::with_any_token() }
+    if options.keys_in_files { Programs::locate_without_token() } else { Programs::locate_with_optional_token() }
 }
 
 /// Gives each hub a web console, and records its port.
@@ -122,7 +122,7 @@ fn print_network(programs: &Programs, running: &Topology, options: &Options, gro
 }
 
 /// Founds the consortium with a sharing group of all hubs, and returns the ids of both.
-fn found_with_group(
+fn create_consortium_with_group(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -141,7 +141,7 @@ fn appoint_warning_recipient(
     consortium: &str,
 ) -> Result<()> {
     let Some(site) = topology.hubs.get(1) else { return Ok(()) };
-    let roster = founding::give_role(programs, topology, consortium, 2, (site, "csirts-network"))?;
+    let roster = founding::issue_roster_with_role(programs, topology, consortium, 2, (site, "csirts-network"))?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))
 }
 
@@ -166,11 +166,11 @@ fn add_samples(
     story.print_text(
         "Every hub has the accounts misp, analyst and hospital. Their API keys are NAME.key in its directory.",
     );
-    samples::publish(story, network, topology, group)
+    samples::publish_sample_event(story, network, topology, group)
 }
 
 /// Starts the hubs and adds their accounts. Records process ids and API keys in `running`.
-fn start_hubs<'a>(
+fn start_hubs_and_add_accounts<'a>(
     story: &StepReporter,
     programs: &'a Programs,
     topology: &'a Topology,

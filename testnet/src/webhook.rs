@@ -34,14 +34,14 @@ impl Webhook {
         let url = format!("http://{}/hooks/test", listener.local_addr()?);
         let (sender, calls) = unbounded_channel();
         tokio::spawn(
-            axum::serve(listener, Router::new().route("/hooks/test", post(handle_call)).with_state(sender))
+            axum::serve(listener, Router::new().route("/hooks/test", post(verify_and_queue_call)).with_state(sender))
                 .into_future(),
         );
         Ok(Self { url, key_file, calls })
     }
 
     /// The `[[notify]]` settings for this receiver.
-    pub(crate) fn notify_settings(&self) -> String {
+    pub(crate) fn format_notification_config(&self) -> String {
         format!("url = {:?}\nkey_file = {:?}\nnetworks = [\"127.0.0.1\"]\n", self.url, self.key_file)
     }
 
@@ -62,7 +62,7 @@ impl Webhook {
     }
 }
 
-async fn handle_call(
+async fn verify_and_queue_call(
     State(calls): State<UnboundedSender<(Instant, Value)>>,
     headers: HeaderMap,
     body: String,

@@ -80,7 +80,7 @@ pub(super) struct CommonQueryArgs {
 }
 
 impl ReleasesArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn run_releases_query(self, json: bool) -> Result<u8> {
         let Self { from, to, tlp, unnamed, history, mut asked } = self;
 
         // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
@@ -95,43 +95,43 @@ impl ReleasesArgs {
         let period = asked.audit.period();
         let filter = ReleaseFilter { from, to, period, tlp, unnamed };
         let query = if history { AuditQuery::History(filter) } else { AuditQuery::Releases(filter) };
-        asked.run(&query, json)
+        asked.replay_and_print_answer(&query, json)
     }
 }
 
 impl JourneyArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
-        self.asked.run(&AuditQuery::Journey(self.object), json)
+    pub(super) fn run_journey_query(self, json: bool) -> Result<u8> {
+        self.asked.replay_and_print_answer(&AuditQuery::Journey(self.object), json)
     }
 }
 
 impl MatchesArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn run_matches_query(self, json: bool) -> Result<u8> {
         let mut filter = MatchFilter::default();
         filter.askers = self.asker;
         filter.holders = self.holder;
         filter.period = self.asked.audit.period();
         filter.daily = self.daily;
-        self.asked.run(&AuditQuery::Matches(filter), json)
+        self.asked.replay_and_print_answer(&AuditQuery::Matches(filter), json)
     }
 }
 
 impl PoliciesArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn run_policies_query(self, json: bool) -> Result<u8> {
         let question = if self.rules { AuditQuery::Rules } else { AuditQuery::Policies };
         let question = question(self.asked.audit.period(), self.asked.audit.terms.hub.clone());
-        self.asked.run(&question, json)
+        self.asked.replay_and_print_answer(&question, json)
     }
 }
 
 impl CommonQueryArgs {
     pub(super) fn run_query_for_period(self, query: fn(Period) -> AuditQuery, json: bool) -> Result<u8> {
         let question = query(self.audit.period());
-        self.run(&question, json)
+        self.replay_and_print_answer(&question, json)
     }
 
     /// Replays the bundles, prints the answer to `question`, and returns the exit code of the verdict.
-    fn run(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
+    fn replay_and_print_answer(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
         let format = self.choose_format(json)?;
 
         // A question about the rosters alone can be answered without the hubs' private records.

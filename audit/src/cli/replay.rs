@@ -26,7 +26,7 @@ pub(super) struct ReplayArgs {
 
 impl ReplayArgs {
     /// Replays the bundles, writes the requested reports, and returns the exit code of the verdict.
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn replay_and_write_reports(self, json: bool) -> Result<u8> {
         // Only the HTML page lists single releases.
         let retained = if self.html.is_some() { RetainedData::Releases } else { RetainedData::Nothing };
         let replay = self.audit.replay_bundles(retained)?;

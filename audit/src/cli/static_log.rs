@@ -22,7 +22,7 @@ pub(super) struct VerifyTilesArgs {
 }
 
 impl VerifyTilesArgs {
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn verify_and_print_result(self, json: bool) -> Result<u8> {
         if !self.directory.join("checkpoint").is_file() {
             let cause = format!("`{}` contains no checkpoint", self.directory.display());
             let hint = "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION";

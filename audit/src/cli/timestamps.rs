@@ -33,7 +33,7 @@ fn parse_duration_as_seconds(text: &str) -> Result<u64, String> {
 
 impl TimestampsArgs {
     /// Verifies the bundle's time stamps, prints the result, and returns the exit code.
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn verify_and_print_result(self, json: bool) -> Result<u8> {
         let authorities = self.load_authorities()?;
 
         let result = match timestamps::verify(&*open_bundle_source(&self.bundle)?, &authorities, self.within) {

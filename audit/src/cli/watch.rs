@@ -44,7 +44,7 @@ pub(super) struct WatchArgs {
 
 impl WatchArgs {
     /// Scans the inboxes for new bundles in an endless loop. With `--once`, scans once and returns the exit code.
-    pub(super) fn run(self, json: bool) -> Result<u8> {
+    pub(super) fn watch_inboxes(self, json: bool) -> Result<u8> {
         let mut watcher = Watcher::open(&self.state, self.consortium)
             .with_context(|| format!("cannot use the state directory `{}`", self.state.display()))?;
 

@@ -166,5 +166,5 @@ fn group_hubs_by_change(report: &Report, periods: &[MembershipPeriod]) -> BTreeM
 }
 
 fn country_name_or_fallback(code: Option<&str>, fallback: &str) -> String {
-    code.and_then(cresset_cli::country::name).unwrap_or(fallback).to_owned()
+    code.and_then(cresset_cli::country::look_up_name).unwrap_or(fallback).to_owned()
 }

@@ -351,13 +351,13 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
         self.count_and_report_absent_openings();
         self.check_outstanding_views();
-        self.out.transfers.truncate(self.out.signed_size);
+        self.out.transfers.discard_unsigned_records(self.out.signed_size);
         self.report_unchecked_imports_per_partner();
         self.out.departure = self.check_departure();
         self.check_withdrawal_targets();
         self.check_evidence_files()?;
 
-        self.out.facts.truncate(self.out.signed_size);
+        self.out.facts.discard_unsigned_records(self.out.signed_size);
         self.out.alerts.discard_unsigned_steps(self.out.signed_size);
         Ok(self.out)
     }

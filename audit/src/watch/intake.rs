@@ -39,7 +39,7 @@ pub(super) struct Intake<'w> {
 
 impl Intake<'_> {
     /// Fails only if the watcher's own directory does.
-    pub(super) fn run(mut self, chain: &mut Option<RosterChain>) -> io::Result<()> {
+    pub(super) fn ingest_bundle_and_record_findings(mut self, chain: &mut Option<RosterChain>) -> io::Result<()> {
         if let Err(error) = self.verify_and_ingest_bundle(chain) {
             self.record_error(error, "the bundle")?;
         }
@@ -136,7 +136,7 @@ impl Intake<'_> {
         signature: Option<&VerifiedBundleSignature>,
     ) -> IntakeResult<()> {
         ensure_valid(reader.listed.origin.as_str() == reader.entry.origin, "the manifest names another origin")?;
-        let tree = StoredTree::open(self.directory, &reader.listed.log)?;
+        let tree = StoredTree::open_or_create(self.directory, &reader.listed.log)?;
         let log = self.state.logs.entry(reader.listed.log).or_default();
 
         logs::verify_and_record_newest_checkpoint(
@@ -157,7 +157,7 @@ impl Intake<'_> {
     fn check_heads_and_record_confirmations(&mut self, chain: &RosterChain) -> io::Result<()> {
         let sizes: Vec<_> = self.state.logs.iter().map(|(id, log)| (*id, log.verified.size)).collect();
         for (id, size) in sizes {
-            let tree = StoredTree::open(self.directory, &id)?;
+            let tree = StoredTree::open_or_create(self.directory, &id)?;
             for (witness_id, witness) in &mut self.state.logs {
                 let Some(head) = witness.heads.get(&id).copied().filter(|head| head.size.0 <= size) else { continue };
                 witness.heads.remove(&id);

@@ -12,7 +12,7 @@ use cresset_protocol::log::merkle::{Frontier, node_hash};
 pub(super) struct StoredTree(File);
 
 impl StoredTree {
-    pub(super) fn open(directory: &Path, log: &LogId) -> io::Result<Self> {
+    pub(super) fn open_or_create(directory: &Path, log: &LogId) -> io::Result<Self> {
         let path = directory.join(format!("{log}.tree"));
         File::options().read(true).write(true).create(true).truncate(false).open(path).map(Self)
     }
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn every_root_is_right_after_an_abandoned_write() {
         let directory = tempfile::tempdir().unwrap();
-        let tree = StoredTree::open(directory.path(), &LogId([1; 32])).unwrap();
+        let tree = StoredTree::open_or_create(directory.path(), &LogId([1; 32])).unwrap();
         let leaves: Vec<NodeHash> = (0..70_u8).map(|number| leaf_hash(&[number])).collect();
         tree.write_leaves(0, leaves[..13].iter().copied()).unwrap();
         tree.write_leaves(13, leaves.iter().copied()).unwrap();

@@ -118,7 +118,7 @@ impl Watcher {
                 seen: SeenFile { stamp: *stamp, problem: None, waits_for: Vec::new() },
                 findings: Vec::new(),
             };
-            intake.run(&mut self.chain)?;
+            intake.ingest_bundle_and_record_findings(&mut self.chain)?;
             has_read = true;
         }
         Ok(has_read)

@@ -15,12 +15,12 @@ pub fn is_member_state(code: &str) -> bool {
 }
 
 /// The country's name, if it is a Member State or a known neighbour.
-pub fn name(code: &str) -> Option<&'static str> {
+pub fn look_up_name(code: &str) -> Option<&'static str> {
     find_name(MEMBER_STATES, code).or_else(|| find_name(OTHERS, code))
 }
 
 /// The code with its name: `AT, Austria`, or `AU, Australia, not an EU Member State`.
-pub fn describe(code: &str) -> String {
+pub fn describe_code(code: &str) -> String {
     match (find_name(MEMBER_STATES, code), find_name(OTHERS, code)) {
         (Some(name), _) => format!("{code}, {name}"),
         (None, Some(name)) => format!("{code}, {name}, not an EU Member State"),
@@ -41,8 +41,8 @@ mod tests {
     #[test]
     fn codes_are_named() {
         assert_eq!(MEMBER_STATES.split(',').filter(|entry| is_member_state(&entry[..2])).count(), 27);
-        assert_eq!(describe("AT"), "AT, Austria");
-        assert_eq!(describe("AU"), "AU, Australia, not an EU Member State");
-        assert_eq!(describe("ZZ"), "ZZ, not an EU Member State");
+        assert_eq!(describe_code("AT"), "AT, Austria");
+        assert_eq!(describe_code("AU"), "AU, Australia, not an EU Member State");
+        assert_eq!(describe_code("ZZ"), "ZZ, not an EU Member State");
     }
 }

@@ -176,7 +176,7 @@ impl Deadline {
     }
 
     /// A number that rises whenever people should be reminded; `None` until the deadline is due.
-    pub fn reminder_number(&self, now: UnixSeconds) -> Option<u64> {
+    pub fn compute_reminder_number(&self, now: UnixSeconds) -> Option<u64> {
         let left = self.at.saturating_sub(now.0);
         let before = REMINDER_DAYS.into_iter().filter(|days| left <= days * SECONDS_PER_DAY).count() as u64;
         let after = now.0.checked_sub(self.at).map_or(0, |late| 1 + late / OVERDUE_REMINDER_S);
@@ -212,7 +212,7 @@ impl Deadline {
     }
 
     /// The finding with its remedy, if the deadline is due.
-    pub fn warning(&self, now: UnixSeconds) -> Option<String> {
+    pub fn format_warning_if_due(&self, now: UnixSeconds) -> Option<String> {
         self.is_due(now).then(|| format!("{}: {}", self.describe_expiry(now), self.kind.remedy()))
     }
 }
@@ -246,7 +246,7 @@ mod tests {
     fn reminders_go_on_after_the_deadline() {
         let vetting = Deadline::new(DeadlineKind::Vetting, "at.hub.example", day(100));
         let days: Vec<u64> =
-            (1..1_000).filter(|at| vetting.reminder_number(day(*at)) != vetting.reminder_number(day(at - 1))).collect();
+            (1..1_000).filter(|at| vetting.compute_reminder_number(day(*at)) != vetting.compute_reminder_number(day(at - 1))).collect();
         assert_eq!(days[..7], [70, 86, 93, 99, 100, 107, 114]);
         assert_eq!(days.last(), Some(&996));
         assert_eq!(vetting.urgency_level(day(999)), Due);

@@ -19,7 +19,7 @@ impl HelpLayout {
     pub const NONE: Self = Self { groups: &[], examples: &[] };
 
     /// Adds groups, examples, a heading for global options, and the `completions` command.
-    pub fn apply(&self, command: Command) -> Command {
+    pub fn add_help_and_completions(&self, command: Command) -> Command {
         let name = command.get_name().to_owned();
         let shell = Arg::new("shell").value_name("SHELL").required(true).value_parser(value_parser!(Shell));
         let completions = Command::new(COMPLETIONS)
@@ -28,7 +28,7 @@ impl HelpLayout {
             .after_help(format!("Example:\n  {name} completions bash > /etc/bash_completion.d/{name}"));
         let command = command
             .mut_args(|arg| if arg.is_global_set() { arg.help_heading("Global options") } else { arg })
-            .mut_subcommands(|sub| self.with_examples(&name, sub))
+            .mut_subcommands(|sub| self.attach_examples_recursively(&name, sub))
             .subcommand(completions);
         let template = format!(
             "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}Global options:\n{{options}}{{after-help}}",
@@ -81,10 +81,10 @@ impl HelpLayout {
         self.examples.iter().copied().filter(is_of).collect()
     }
 
-    fn with_examples(&self, parent: &str, command: Command) -> Command {
+    fn attach_examples_recursively(&self, parent: &str, command: Command) -> Command {
         let path = format!("{parent} {}", command.get_name());
         let examples = self.find_examples(&path);
-        let command = command.mut_subcommands(|sub| self.with_examples(&path, sub));
+        let command = command.mut_subcommands(|sub| self.attach_examples_recursively(&path, sub));
         let heading = match examples.len() {
             0 => return command,
             1 => "Example",
@@ -140,7 +140,7 @@ mod tests {
     }
 
     fn help_of(arguments: &[&str]) -> String {
-        HELP.apply(tool()).try_get_matches_from(arguments).unwrap_err().to_string()
+        HELP.add_help_and_completions(tool()).try_get_matches_from(arguments).unwrap_err().to_string()
     }
 
     #[test]
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn completions_know_the_commands() {
-        let script = String::from_utf8(crate::generate_completions(Shell::Bash, HELP.apply(tool()))).unwrap();
+        let script = String::from_utf8(crate::generate_completions(Shell::Bash, HELP.add_help_and_completions(tool()))).unwrap();
         assert!(script.contains("--json") && script.contains("new"), "{script}");
     }
 }

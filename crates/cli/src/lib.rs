@@ -20,12 +20,12 @@ pub use file_kind::FileKind;
 pub use help::HelpLayout;
 
 /// Parses the program's arguments. Ends the process after `--help`, `completions` and a usage error.
-pub fn parse<C: Parser>(help: &HelpLayout) -> C {
-    from_matches(&parse_matches(help.apply(C::command())))
+pub fn parse_arguments_or_exit<C: Parser>(help: &HelpLayout) -> C {
+    convert_matches_or_exit(&parse_matches_or_exit(help.add_help_and_completions(C::command())))
 }
 
-/// Parses the arguments without converting them, for a program that changes its command after [`HelpLayout::apply`].
-pub fn parse_matches(command: Command) -> ArgMatches {
+/// Parses the arguments without converting them, for a program that changes its command after [`HelpLayout::add_help_and_completions`].
+pub fn parse_matches_or_exit(command: Command) -> ArgMatches {
     let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
     if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {
         // A reader that stops early, such as `head`, is not an error.
@@ -36,7 +36,7 @@ pub fn parse_matches(command: Command) -> ArgMatches {
 }
 
 /// Converts parsed arguments into `C`. Exits on a usage error.
-pub fn from_matches<C: Parser>(matches: &ArgMatches) -> C {
+pub fn convert_matches_or_exit<C: Parser>(matches: &ArgMatches) -> C {
     C::from_arg_matches(matches).unwrap_or_else(|error| error::exit_with_usage(&error))
 }
 

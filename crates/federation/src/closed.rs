@@ -75,7 +75,7 @@ impl ClosedTransfer {
         logs: &[LogState<'_>],
         out: impl Write,
     ) -> Result<(), DraftError> {
-        let (proofs, preambles) = self.encode_proofs(records, logs)?;
+        let (proofs, preambles) = self.encode_proofs_and_preambles(records, logs)?;
 
         // The header states the length, so measure the parts before writing them.
         let mut len = 0;
@@ -111,7 +111,7 @@ impl ClosedTransfer {
     /// offline: Merkle proofs that its `records` are in the sender's append-only log. `logs` has our copies of the
     /// logs to prove from. Also returns each object's encoded `ObjectPreamble`, the metadata that precedes its
     /// content.
-    fn encode_proofs(
+    fn encode_proofs_and_preambles(
         &self,
         records: &[LoggedLeaf],
         logs: &[LogState<'_>],

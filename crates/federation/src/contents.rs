@@ -159,7 +159,7 @@ impl<R: Read> PartReader<R> {
     }
 
     /// Reads the padding, and with it the last segment.
-    pub(crate) fn read_padding(mut self) -> Result<(), FileError> {
+    pub(crate) fn read_and_check_padding(mut self) -> Result<(), FileError> {
         let mut padding = [0; 4_096];
         loop {
             match self.0.read(&mut padding)? {

@@ -80,7 +80,7 @@ impl<'r> PartnerCheckpoint<'r> {
     }
 
     /// Verifies the leaf's inclusion in this checkpoint and its opening, and returns the record's share.
-    pub(crate) fn verify_share<'i>(&self, included: &'i LeafWithProof) -> Result<&'i [u8], ProofError> {
+    pub(crate) fn verify_and_open_leaf<'i>(&self, included: &'i LeafWithProof) -> Result<&'i [u8], ProofError> {
         let LeafWithProof { logged, path } = included;
         let tree = &self.checkpoint.checkpoint;
         if logged.log != self.log.id {

@@ -128,7 +128,7 @@ pub(crate) fn verify_origin(
     item: Option<&ProvenItem>,
 ) -> Result<VerifiedOrigin, OriginError> {
     // Verify the Merkle proof, which yields the record that the hub logged.
-    let logged_share = signed.verify_share(included)?;
+    let logged_share = signed.verify_and_open_leaf(included)?;
     let logged = &included.logged;
 
     let mut sent_to = None;

@@ -232,7 +232,7 @@ impl ItemTree {
         self.tree.root()
     }
 
-    pub(crate) fn prove(&self, items: Vec<TransferItem>) -> impl Iterator<Item = ProvenItem> {
+    pub(crate) fn attach_inclusion_proofs(&self, items: Vec<TransferItem>) -> impl Iterator<Item = ProvenItem> {
         self.places.iter().zip(items).map(|(&(salt, index), item)| {
             let path = prove_inclusion(&self.tree, index, TreeSize(TREE_LEAVES)).expect("the tree has all its leaves");
             ProvenItem { index, salt, item, path }

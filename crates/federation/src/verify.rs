@@ -113,25 +113,25 @@ pub fn verify_plaintext(
 
     // Next come updates to the partner's roster, its signed list of hubs and keys, which we may need to verify the
     // rest.
-    let (chain, chain_changed) = read_rosters(&mut parts, &manifest, context)?;
+    let (chain, chain_changed) = read_rosters_into_chain(&mut parts, &manifest, context)?;
     let roster = chain.effective();
     let missing_roster = (manifest.roster > roster.version()).then_some(manifest.roster);
 
     // Verify the checkpoints, the logs' signed sizes and roots. The sender must have logged exactly this manifest,
     // for this receiver.
     let checkpoints = FileCheckpoints::verify(&proofs, &roster, missing_roster, context.verifier)?;
-    let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &checkpoints)?;
+    let (sender, share, trees) = verify_manifest_is_logged(&proofs, &manifest, &digest, &checkpoints)?;
     check_sender_and_receiver(sender, &share, receiver, &chain, context.partner)?;
 
     // Detect a rewritten log: compare each checkpoint with the known one, if the file proves a root at that size.
-    let heads = advance_heads(context.heads, &proofs, &checkpoints)?;
+    let heads = verify_and_advance_heads(context.heads, &proofs, &checkpoints)?;
 
     // Read and verify the objects, in the order in which the log records list them.
     let has_expired = roster.validity(context.now) == RosterValidity::Expired;
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
-        objects.extend(read_items(&mut parts, tree.prove(audit.items), record, &checkpoints, &mut withdrawals)?);
+        objects.extend(read_objects_and_withdrawals(&mut parts, tree.attach_inclusion_proofs(audit.items), record, &checkpoints, &mut withdrawals)?);
     }
 
     // An authentic object may still not be imported, for example if its label is too strict. Flag it without
@@ -139,7 +139,7 @@ pub fn verify_plaintext(
     for object in &mut objects {
         object.barred = import_denial_reason(object, has_expired, context);
     }
-    parts.read_padding()?;
+    parts.read_and_check_padding()?;
 
     Ok(Transfer {
         sender: SendingHub { hub: sender.id, country: sender.country, domain: sender.domain.clone() },
@@ -159,7 +159,7 @@ pub fn verify_plaintext(
 }
 
 /// Returns the `known` heads of the partner's logs, advanced to the file's checkpoints.
-fn advance_heads(
+fn verify_and_advance_heads(
     known: &PartnerLogHeads,
     proofs: &FileProofs,
     checkpoints: &FileCheckpoints<'_>,
@@ -173,7 +173,7 @@ fn advance_heads(
 }
 
 /// Reads the objects that one record lists, and adds its withdrawals to `withdrawals`.
-fn read_items(
+fn read_objects_and_withdrawals(
     parts: &mut PartReader<impl Read>,
     items: impl IntoIterator<Item = ProvenItem>,
     record: &LeafWithProof,
@@ -220,7 +220,7 @@ fn check_counts(manifest: &Manifest, proofs: &FileProofs) -> Result<(), FileErro
 }
 
 /// Extends the known chain with the file's roster versions. Also returns whether the chain changed.
-fn read_rosters(
+fn read_rosters_into_chain(
     parts: &mut PartReader<impl Read>,
     manifest: &Manifest,
     context: &ImportContext<'_>,
@@ -232,19 +232,19 @@ fn read_rosters(
         if roster_digest(&signed.body) != *digest {
             return Err(DamagedFileError::NotLogged("a roster version").into());
         }
-        changed |= extend_or_start_chain(&mut chain, &signed, context)?;
+        changed |= add_roster_unless_orphaned(&mut chain, &signed, context)?;
     }
 
     Ok((chain.ok_or(FileError::MissingRoster(RosterVersion(0)))?, changed))
 }
 
 /// Adds a roster version to the partner's chain, or founds the chain with it. Returns whether the chain changed.
-fn extend_or_start_chain(
+fn add_roster_unless_orphaned(
     chain: &mut Option<RosterChain>,
     signed: &SignedRoster,
     context: &ImportContext<'_>,
 ) -> Result<bool, FileError> {
-    match extend_or_found_chain(chain, signed, context) {
+    match extend_or_create_chain(chain, signed, context) {
         Ok(changed) => Ok(changed),
 
         // The predecessors were in a lost file. Skip this version, as the rest of this file may not need it.
@@ -261,7 +261,7 @@ fn extend_or_start_chain(
 }
 
 /// Offers a roster version to the chain, or founds the chain with it. Returns whether the version was new.
-fn extend_or_found_chain(
+fn extend_or_create_chain(
     chain: &mut Option<RosterChain>,
     signed: &SignedRoster,
     context: &ImportContext<'_>,
@@ -277,7 +277,7 @@ fn extend_or_found_chain(
 /// (`manifest`, with the hash `digest`) is divided into parts, and one log must have a record for each. Returns the
 /// hub that owns the log, which is thus the sender, the content of the first record, and the Merkle tree of each
 /// part's items.
-fn check_records<'r>(
+fn verify_manifest_is_logged<'r>(
     proofs: &FileProofs,
     manifest: &Manifest,
     digest: &[u8; 32],
@@ -286,7 +286,7 @@ fn check_records<'r>(
     // The first record says which manifest was logged, and in how many parts.
     let first_record = proofs.records.first().ok_or(DamagedFileError::Missing("the Transfer record"))?;
     let (checkpoint, _) = checkpoints.get(&first_record.logged.log)?;
-    let first = TransferShare::decode(checkpoint.verify_share(first_record)?)?;
+    let first = TransferShare::decode(checkpoint.verify_and_open_leaf(first_record)?)?;
 
     let parts = first.parts as usize;
     if first.manifest != *digest || parts != manifest.records.len() || parts != proofs.records.len() {
@@ -297,7 +297,7 @@ fn check_records<'r>(
     // that root from the manifest shows that no item was added, changed or dropped.
     let mut trees = Vec::with_capacity(parts);
     for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
-        let share = TransferShare::decode(checkpoint.verify_share(record)?)?;
+        let share = TransferShare::decode(checkpoint.verify_and_open_leaf(record)?)?;
         let tree = audit.build_tree()?;
         let expected = TransferShare { part, root: tree.root(), ..first.clone() };
         if record.logged.leaf.kind != LeafKind::Private || share != expected {

@@ -100,7 +100,7 @@ impl HubNetworkConfig {
     ///
     /// # Errors
     /// [`ProxyError`] if its URL or credentials are unusable.
-    pub fn proxy(&self) -> Result<Option<Proxy>, ProxyError> {
+    pub fn load_proxy(&self) -> Result<Option<Proxy>, ProxyError> {
         match (&self.proxy, self.proxy_credentials_file.as_deref()) {
             (Some(url), credentials) => Proxy::new(url, credentials).map(Some),
             (None, Some(_)) => Err(ProxyError::Missing),
@@ -112,10 +112,10 @@ impl HubNetworkConfig {
     ///
     /// # Errors
     /// [`ProxyError`] if the proxy settings are unusable.
-    pub fn routing(&self) -> Result<Routing, ProxyError> {
+    pub fn build_routing(&self) -> Result<Routing, ProxyError> {
         const MIB: NonZeroU32 = NonZeroU32::new(1 << 20).expect("not zero");
         let mut routing = Routing::default();
-        routing.proxy = self.proxy()?;
+        routing.proxy = self.load_proxy()?;
         routing.use_carriers = self.use_carriers;
         if let Some(mib) = self.carrier_mib_per_s {
             routing.carrier_bytes_per_s = mib.saturating_mul(MIB);

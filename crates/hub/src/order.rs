@@ -48,7 +48,7 @@ impl PublishParameters {
         let situation = &table.situation;
         let addressing =
             Addressing { groups: situation.addressed_groups.clone(), to: table.named.clone(), only: situation.only };
-        let amendments = Self::amendments_of(table, overrides).collect();
+        let amendments = Self::extract_amendments(table, overrides).collect();
         Self { addressing, urgent: situation.lane == Lane::Urgent, amendments, ..Self::default() }
     }
 
@@ -65,11 +65,11 @@ impl PublishParameters {
         Self { addressing, media_type, derived_from, amendments: EventAmendments::new(), ..*self }
     }
 
-    pub(crate) fn amendments_of(
+    pub(crate) fn extract_amendments(
         table: &ReleaseAudit,
         overrides: Option<Overrides>,
     ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), EventAmendment)> {
-        let destroy_by = destroy_by_of(table);
+        let destroy_by = find_destruction_deadline(table);
         let amended = EventAmendment { overrides, warning: None, destroy_by, matchable: is_matchable(table) };
         let amended = Some(amended).filter(|amended| *amended != EventAmendment::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
@@ -96,7 +96,7 @@ pub(crate) fn is_matchable(table: &ReleaseAudit) -> bool {
 }
 
 /// The destroy-by time of the whole object that a release decision table is about.
-pub(crate) fn destroy_by_of(table: &ReleaseAudit) -> Option<UnixSeconds> {
+pub(crate) fn find_destruction_deadline(table: &ReleaseAudit) -> Option<UnixSeconds> {
     table.classes.get(table.container_class()? as usize)?.destroy_by
 }
 

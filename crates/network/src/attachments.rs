@@ -153,7 +153,7 @@ async fn serve_requests(
     let (reader, mut writer) = stream.split();
     let source = &source;
     let requests = stream::unfold(reader, move |mut reader| async move {
-        Some((stream::iter(read_next_request(source, limits, hub, &mut reader).await), reader))
+        Some((stream::iter(read_request_and_prepare_responses(source, limits, hub, &mut reader).await), reader))
     });
 
     let mut answers = requests.flatten().buffered(READ_AHEAD).boxed();
@@ -168,7 +168,7 @@ async fn serve_requests(
 /// Reads a hub's next request for pieces of an attachment (a large file): a range of its chunks, or the list of
 /// their digests. Returns one unstarted future for each piece, in the order in which to send them. If the peer has
 /// finished or the request is refused, returns a single future that ends the stream instead.
-async fn read_next_request(
+async fn read_request_and_prepare_responses(
     source: &Arc<dyn AttachmentSource>,
     limits: &RateLimits,
     hub: HubId,
@@ -191,7 +191,7 @@ async fn read_next_request(
     let mut responses = Vec::new();
     for piece in requested_pieces {
         let reading = source.clone().piece(hub, object, piece);
-        responses.push(reading.map(to_response).boxed());
+        responses.push(reading.map(convert_piece_to_response).boxed());
     }
     responses
 }
@@ -216,7 +216,7 @@ fn build_final_response(end: Result<Frame, FrameError>) -> Vec<BoxFuture<'static
     vec![ready(Break(end)).boxed()]
 }
 
-fn to_response(piece: Result<Bytes, RequestRejection>) -> PieceOrEnd {
+fn convert_piece_to_response(piece: Result<Bytes, RequestRejection>) -> PieceOrEnd {
     match piece {
         Ok(bytes) => Continue(bytes),
         Err(rejection) => Break(Ok(Frame::Refused(rejection))),

@@ -68,7 +68,7 @@ async fn await_confirmation(mut stream: Stream, to: HubId) -> Result<Stream, Req
 }
 
 /// The hub that opened a stream, if its session can bear a circuit and it is within its rate limit.
-fn authorize_peer(network: &NetworkHandle, peer: &PeerId, limit: RateLimitedResource) -> Option<HubId> {
+fn authorize_and_rate_limit_peer(network: &NetworkHandle, peer: &PeerId, limit: RateLimitedResource) -> Option<HubId> {
     let hub = network.peers.find_by_peer_id(peer)?.hub;
     let is_allowed = network.peers.is_full_and_direct(&hub) && network.rate_limits.try_consume(hub, limit, 1);
     if is_allowed { Some(hub) } else { None }
@@ -83,7 +83,7 @@ pub(crate) async fn accept_circuits(
     transport: mpsc::Sender<(Tunnel, Stream)>,
 ) {
     while let Some((peer, mut stream)) = incoming.next().await {
-        let Some(carrier) = authorize_peer(&network, &peer, RateLimitedResource::Streams) else { continue };
+        let Some(carrier) = authorize_and_rate_limit_peer(&network, &peer, RateLimitedResource::Streams) else { continue };
 
         let may_carry = membership.borrow().may_carry(&carrier);
         // After any failure, dropping the stream resets it, and the other hub dials again.
@@ -137,7 +137,7 @@ impl Carrier {
         while let Some((peer, stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
 
-            let Some(from) = authorize_peer(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
+            let Some(from) = authorize_and_rate_limit_peer(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
             let carrier = carrier.clone();
             running.spawn_boxed(async move {
                 if let Err(error) = carrier.serve_circuit(from, stream).await {

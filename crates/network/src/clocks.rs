@@ -33,14 +33,14 @@ pub(crate) async fn track_clock_offsets(network: NetworkHandle, clock: Clock) {
         for peer in network.peers() {
             if !peer.limited && !last_requests.contains_key(&peer.hub) {
                 last_requests.insert(peer.hub, Instant::now());
-                measurements.push(measure_clock_offset(&network, &clock, peer.hub));
+                measurements.push(measure_and_record_clock_offset(&network, &clock, peer.hub));
             }
         }
         join_all(measurements).await;
     }
 }
 
-async fn measure_clock_offset(network: &NetworkHandle, clock: &Clock, hub: HubId) {
+async fn measure_and_record_clock_offset(network: &NetworkHandle, clock: &Clock, hub: HubId) {
     if let Ok(Ok(peer_time)) = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(network, hub)).await {
         let offset = i64::try_from(peer_time.0).unwrap_or(i64::MAX).saturating_sub_unsigned(clock().0);
         network.peers.update_details(hub, |details| details.clock_offset = Some(offset));

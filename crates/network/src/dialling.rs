@@ -162,7 +162,7 @@ impl Dialling {
         let hub = dial.hub;
         let logged = self.logged_causes.entry(hub).or_default();
         if logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.to_owned()) {
-            let country = self.format_country(&hub);
+            let country = self.format_country_or_id(&hub);
             tracing::warn!(%hub, %country, address = %dial.format_endpoints(), %cause, "cannot connect to a hub");
         }
     }
@@ -202,7 +202,7 @@ impl Dialling {
         let mut causes = BTreeSet::new();
         for (address, error) in errors {
             let prefix = match Tunnel::parse_carrier(address) {
-                Some(carrier) => format!("carrier {}: ", self.format_country(&carrier)),
+                Some(carrier) => format!("carrier {}: ", self.format_country_or_id(&carrier)),
                 None => String::new(),
             };
 
@@ -216,7 +216,7 @@ impl Dialling {
         Vec::from_iter(causes).join("; ")
     }
 
-    fn format_country(&self, hub: &HubId) -> String {
+    fn format_country_or_id(&self, hub: &HubId) -> String {
         self.membership.borrow().hub(hub).map_or_else(|| hub.to_string(), |member| member.country.to_string())
     }
 }

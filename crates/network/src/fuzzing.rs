@@ -146,7 +146,7 @@ pub fn check_frames(input: &[u8]) {
         rest = after;
 
         if let Frame::Data(payload) = frame {
-            try_every_message_type(&payload);
+            check_as_every_message_type(&payload);
         }
     }
 
@@ -159,7 +159,7 @@ pub fn check_frames(input: &[u8]) {
 }
 
 /// Tries `payload` as every message type.
-fn try_every_message_type(payload: &[u8]) {
+fn check_as_every_message_type(payload: &[u8]) {
     check_round_trip::<LogRequest>(payload);
     check_round_trip::<LogResponse>(payload);
     check_round_trip::<RosterRequest>(payload);

@@ -23,7 +23,7 @@ const CONTROL_IDS_MAX: usize = 400;
 const CONTROL_BYTES_MAX: usize = 192 << 10;
 
 /// The consortium's only gossip topic. It carries no plaintext: only log commitments, envelope headers and ciphertext.
-pub(crate) fn announcement_topic(consortium: &ConsortiumId) -> IdentTopic {
+pub(crate) fn build_announcement_topic(consortium: &ConsortiumId) -> IdentTopic {
     IdentTopic::new(format!("/cresset/announce/1/{consortium}"))
 }
 
@@ -51,14 +51,14 @@ pub(crate) fn build_behaviour(consortium: &ConsortiumId) -> Result<Behaviour, Ne
         .heartbeat_interval(Duration::from_secs(1))
         .heartbeat_initial_delay(Duration::from_millis(100))
         .build()
-        .map_err(gossip_error)?;
+        .map_err(wrap_gossip_error)?;
 
-    let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).map_err(gossip_error)?;
-    let topic = announcement_topic(consortium);
+    let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).map_err(wrap_gossip_error)?;
+    let topic = build_announcement_topic(consortium);
 
     // Scoring penalises peers that send invalid messages.
-    gossip.with_peer_score(build_score_params(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;
-    gossip.subscribe(&topic).map_err(gossip_error)?;
+    gossip.with_peer_score(build_score_params(&topic), PeerScoreThresholds::default()).map_err(wrap_gossip_error)?;
+    gossip.subscribe(&topic).map_err(wrap_gossip_error)?;
     Ok(gossip)
 }
 
@@ -87,7 +87,7 @@ fn build_score_params(topic: &IdentTopic) -> PeerScoreParams {
     }
 }
 
-fn gossip_error(error: impl std::fmt::Display) -> NetworkError {
+fn wrap_gossip_error(error: impl std::fmt::Display) -> NetworkError {
     NetworkError::Gossip(error.to_string())
 }
 

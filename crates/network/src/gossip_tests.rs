@@ -38,7 +38,7 @@ fn default_limits_without_mesh() -> Behaviour {
     let config = config.build().unwrap();
     assert_eq!(config.max_control_message_size(), 16 << 10);
     let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).unwrap();
-    gossip.subscribe(&announcement_topic(&CONSORTIUM)).unwrap();
+    gossip.subscribe(&build_announcement_topic(&CONSORTIUM)).unwrap();
     gossip
 }
 
@@ -78,7 +78,7 @@ async fn a_burst_is_offered_in_control_messages_that_fit_the_default_limit() {
             let is_ready = is_known && relay.behaviour().all_mesh_peers().eq([&origin_id]);
             if !is_sent && is_ready && origin.behaviour().all_mesh_peers().count() == 1 {
                 for number in 0..BURST {
-                    origin.behaviour_mut().publish(announcement_topic(&CONSORTIUM), number.to_be_bytes()).unwrap();
+                    origin.behaviour_mut().publish(build_announcement_topic(&CONSORTIUM), number.to_be_bytes()).unwrap();
                 }
                 is_sent = true;
             }

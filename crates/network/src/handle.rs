@@ -22,7 +22,7 @@ use super::messages::{
 };
 use super::peers::{DialAttempt, Peer, Peers};
 use super::serve::EnvelopeBytes;
-use super::streams::{StreamKind, is_valid_delivery, is_valid_entries_request, is_valid_envelopes_request};
+use super::streams::{StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request};
 use crate::rate_limit::RateLimits;
 use crate::transport::{Handshaker, Identity, TlsError};
 
@@ -149,7 +149,7 @@ impl NetworkHandle {
         let logs: Vec<LogId> = wanted.iter().map(|one| one.log).collect();
         match self.log(hub, LogRequest::Notes(wanted)).await? {
             // Expect at most one note per requested log, in request order.
-            LogResponse::Notes(notes) if note_logs_are_subsequence(&notes, &logs) => Ok(notes),
+            LogResponse::Notes(notes) if are_notes_subsequence_of_logs(&notes, &logs) => Ok(notes),
             LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
             _ => Err(RequestError::UnexpectedAnswer),
         }
@@ -301,7 +301,7 @@ impl NetworkHandle {
     /// [`RequestError`] if the request fails. Retry unless the peer rejected it as `Invalid` or `DoesNotVerify`.
     pub async fn deliver(&self, hub: HubId, delivery: &Delivery) -> Result<DeliveryAck, RequestError> {
         let head = &delivery.head;
-        if !is_valid_delivery(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
+        if !is_delivery_within_size_limits(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
             return Err(RequestError::TooLarge);
         }
 
@@ -445,7 +445,7 @@ pub fn roster_push_bytes(rosters: &[SignedRoster]) -> usize {
 }
 
 /// Whether the notes' logs form a subsequence of `logs`.
-fn note_logs_are_subsequence(notes: &[Head], logs: &[LogId]) -> bool {
+fn are_notes_subsequence_of_logs(notes: &[Head], logs: &[LogId]) -> bool {
     let mut logs = logs.iter();
     notes.iter().all(|note| logs.any(|log| *log == note.log))
 }

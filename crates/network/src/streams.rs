@@ -252,7 +252,7 @@ pub(crate) fn is_valid_envelopes_request(request: &EnvelopesRequest) -> bool {
 
 async fn serve_delivery(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let head: DeliveryHead = frame::read_message(stream).await?;
-    if !is_valid_delivery(&head) {
+    if !is_delivery_within_size_limits(&head) {
         return reject_and_close(stream, RequestRejection::Invalid).await;
     }
     let envelope = frame::read_bytes(stream, head.envelope_bytes).await?;
@@ -260,7 +260,7 @@ async fn serve_delivery(server: &RequestServer, peer: Peer, stream: &mut Stream)
     respond_and_close(stream, ack.flatten()).await
 }
 
-pub(crate) fn is_valid_delivery(head: &DeliveryHead) -> bool {
+pub(crate) fn is_delivery_within_size_limits(head: &DeliveryHead) -> bool {
     head.envelope_bytes <= DELIVERY_BYTES_MAX
         && head.header.len() <= HEADER_BYTES_MAX
         && head.note.len() <= NOTE_BYTES_MAX

@@ -105,7 +105,7 @@ impl SwarmTask {
     /// The network's event loop: reacts to traffic from other hubs, commands from the rest of this node, changes to
     /// the member list, and a timer. Runs until every `NetworkHandle` is gone or the node shuts down, and then
     /// stops the tasks in `services`.
-    async fn run(mut self, mut services: JoinSet<()>) {
+    async fn run_event_loop(mut self, mut services: JoinSet<()>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // Cloned because the other `select!` branches borrow `self` mutably.
@@ -241,7 +241,7 @@ impl SwarmTask {
         if let Some(cause) = cause {
             tracing::info!(hub = %closed.session.hub, %cause, "connection lost");
         }
-        self.update_peer_table(closed.session.hub);
+        self.update_peer_table_and_notify(closed.session.hub);
     }
 
     /// Tracks a new connection, or closes it if the roster no longer allows its peer or the hub that carries it.
@@ -262,7 +262,7 @@ impl SwarmTask {
         let live = EstablishedConnection { since: Instant::now(), peer, session, carrier, dialled_by_smaller_id };
         self.connections.insert(connection, live);
         self.dialling.handle_session_established(hub, connection);
-        self.update_peer_table(hub);
+        self.update_peer_table_and_notify(hub);
     }
 
     /// Returns a new connection's session if the current roster allows its peer and its carrier.
@@ -289,7 +289,7 @@ impl SwarmTask {
     /// or `PeerDown` event if that changes anything. A hub can have several connections but has only one entry. The
     /// newest one with full access wins over any that is limited to updates of the member list, since a stolen,
     /// replaced key can still get a limited one.
-    fn update_peer_table(&mut self, hub: HubId) {
+    fn update_peer_table_and_notify(&mut self, hub: HubId) {
         let connections = self.connections.values().filter(|connection| connection.session.hub == hub);
 
         // The carrier, if any, is a third hub that relays one of the connections.

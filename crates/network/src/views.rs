@@ -49,7 +49,7 @@ pub struct ViewRequest {
 }
 
 impl ViewRequest {
-    fn timeout(&self) -> Duration {
+    fn compute_timeout(&self) -> Duration {
         PREPARATION + Duration::from_secs(self.target.bytes.min(OBJECT_BYTES_MAX) / BYTES_PER_SECOND_MIN)
     }
 }
@@ -83,7 +83,7 @@ impl NetworkHandle {
     /// [`RequestError`], with [`RequestError::UnexpectedAnswer`] if the response is not the request's target.
     pub async fn fetch_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestError> {
         let mut stream = self.open_stream(hub, VIEWS_PROTOCOL).await?;
-        let response = tokio::time::timeout(request.timeout(), request_view(&mut stream, request)).await;
+        let response = tokio::time::timeout(request.compute_timeout(), request_view(&mut stream, request)).await;
         let payload = response.map_err(|_| RequestError::TimedOut)??;
         let is_target = cresset_tasks::block_in_place(|| request.target.matches(&payload));
         if is_target { Ok(payload) } else { Err(RequestError::UnexpectedAnswer) }
@@ -176,7 +176,7 @@ async fn serve_view(
 
     // Send the length and then the bytes, within a time limit that grows with the size.
     frame::write_message_unflushed(&mut stream, &(payload.len() as u64)).await?;
-    let written = tokio::time::timeout(request.timeout(), frame::write_data_frames(&mut stream, &payload)).await;
+    let written = tokio::time::timeout(request.compute_timeout(), frame::write_data_frames(&mut stream, &payload)).await;
     written.map_err(|_| FrameError::Stalled)??;
     stream.close().await.map_err(FrameError::Io)
 }

@@ -65,7 +65,7 @@ impl PolicyTestCase {
         let principal = read_principal(question, principal)?;
 
         let input = DecisionInput { question, marking, principal, situation };
-        check_export(&input)?;
+        check_input_is_well_formed(&input)?;
         Ok(Self { what, input, expected })
     }
 }
@@ -136,7 +136,7 @@ fn read_expected_decision(fields: &mut CaseTableReader<'_>) -> Result<ExpectedDe
 }
 
 /// An export needs `context.surface`. Enrichment queries third parties, so its client kind must be `anyone`.
-fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
+fn check_input_is_well_formed(input: &DecisionInput) -> Result<(), CaseError> {
     match (&input.principal, input.situation.surface) {
         _ if input.is_well_formed() => Ok(()),
         (Principal::Client(client), Some(surface)) => Err(CaseError::Value {

@@ -113,7 +113,7 @@ impl EntityBuilder {
         })
     }
 
-    pub(crate) fn action_uid(&self, name: &str) -> EntityUid {
+    pub(crate) fn build_action_uid(&self, name: &str) -> EntityUid {
         build_uid(&self.action, name)
     }
 
@@ -148,7 +148,7 @@ impl EntityBuilder {
     fn build_principal(&self, input: &DecisionInput) -> (EntityUid, HashMap<String, Expr>) {
         match &input.principal {
             Principal::Hub(hub) => {
-                (self.hub_uid(&hub.hub), build_hub_attributes(hub, effective_contribution_tier(input, hub)))
+                (self.build_hub_uid(&hub.hub), build_hub_attributes(hub, effective_contribution_tier(input, hub)))
             }
             Principal::Carrier(scope) => {
                 (build_uid(&self.carrier, scope.word()), build_record([("scope", encode_enum(*scope))]))
@@ -234,7 +234,7 @@ impl EntityBuilder {
         object: &ObjectFacts,
     ) -> [(&'static str, Option<Expr>); 8] {
         [
-            ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.hub_uid(&origin.hub)))),
+            ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.build_hub_uid(&origin.hub)))),
             ("logged", object.logged.map(|time| encode_seconds(time.0))),
             ("anchoring", object.anchoring.map(encode_enum)),
             ("releasableTo", class.releasable_to.as_ref().map(encode_countries)),
@@ -273,7 +273,7 @@ impl EntityBuilder {
                 insert("ownGroups", encode_groups(&situation.own_groups));
                 insert("direct", Expr::new_bool(situation.is_direct_delivery()));
                 if let Some(hub) = &situation.own_hub {
-                    insert("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
+                    insert("ownHub", Expr::new_entity_uid(self.build_hub_uid(hub)));
                 }
             }
 
@@ -296,12 +296,12 @@ impl EntityBuilder {
         Vec::from_iter(context)
     }
 
-    fn hub_uid(&self, hub: &HubId) -> EntityUid {
+    fn build_hub_uid(&self, hub: &HubId) -> EntityUid {
         build_uid(&self.hub, &hub.to_string())
     }
 
     fn encode_hubs(&self, hubs: &BTreeSet<HubId>) -> Expr {
-        Expr::new_set(hubs.iter().map(|hub| Expr::new_entity_uid(self.hub_uid(hub))))
+        Expr::new_set(hubs.iter().map(|hub| Expr::new_entity_uid(self.build_hub_uid(hub))))
     }
 }
 

@@ -84,7 +84,7 @@ impl Statement<'_> {
     }
 
     /// The range of the string literal `word` in the condition, or else of the keyword.
-    fn literal_or_keyword_range(&self, word: &str) -> Range<usize> {
+    fn locate_literal_or_keyword(&self, word: &str) -> Range<usize> {
         let condition = self.text.get(self.effect - self.start..).unwrap_or_default();
         let quoted = format!("\"{word}\"");
         match condition.find(&quoted) {
@@ -169,7 +169,7 @@ impl<'a> PolicyChecker<'a> {
     fn add_load_error(&mut self, statement: Statement<'_>, error: &EngineError) {
         let (message, hint) = describe_error(error);
         let range = match error {
-            EngineError::Word { word, .. } => statement.literal_or_keyword_range(word),
+            EngineError::Word { word, .. } => statement.locate_literal_or_keyword(word),
             _ => statement.keyword_range(),
         };
         self.findings.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });

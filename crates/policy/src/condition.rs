@@ -50,7 +50,7 @@ fn collect_terms(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<ConditionTerm>) 
 }
 
 /// The attribute's name, such as `resource.tlp`, if the expression is a plain attribute access.
-pub(crate) fn attribute_name(expr: &Expr) -> Option<String> {
+pub(crate) fn extract_attribute_name(expr: &Expr) -> Option<String> {
     match expr {
         Expr::GetAttr { expr, attr } => Some(format!("{}.{attr}", variable_name(expr)?)),
         _ => None,
@@ -105,7 +105,7 @@ impl CedarRequest<'_> {
         let names = expr.reduce(
             &|part| match part {
                 Expr::HasAttr { expr, attrs } => Some(vec![format!("{}.{}", variable_name(expr)?, attrs.first())]),
-                part => attribute_name(part).map(|name| vec![name]),
+                part => extract_attribute_name(part).map(|name| vec![name]),
             },
             &|left: Vec<String>, right| [left, right].concat(),
             Vec::new(),

@@ -108,15 +108,15 @@ impl Engine {
                 continue;
             }
 
-            let Some(previous) = other.obliging_rule_to_json(rule) else { return false };
-            if self.obliging_rule_to_json(rule) != Some(previous) {
+            let Some(previous) = other.serialise_obligation_rule(rule) else { return false };
+            if self.serialise_obligation_rule(rule) != Some(previous) {
                 return false;
             }
         }
         true
     }
 
-    fn obliging_rule_to_json(&self, rule: &str) -> Option<serde_json::Value> {
+    fn serialise_obligation_rule(&self, rule: &str) -> Option<serde_json::Value> {
         self.policies_by_action.get(OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
     }
 
@@ -194,7 +194,7 @@ impl Engine {
         let question = input.question;
         let CedarInputs { exact, generalised } = self.build_cedar_inputs(input, schema)?;
         let response = self.run_authorizer(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
-        let mut rule_ids = deciding_rule_ids(&response);
+        let mut rule_ids = collect_deciding_rule_ids(&response);
         if response.decision() == CedarDecision::Deny {
             if rule_ids.is_empty() {
                 rule_ids.insert(DEFAULT_DENY);
@@ -207,14 +207,14 @@ impl Engine {
 
         // The context of `oblige` is a subset of every action's context, so the input can be reused.
         let obliging = self.run_authorizer(&exact, OBLIGE, None)?;
-        Some(self.build_permit(rule_ids, deciding_rule_ids(&obliging)))
+        Some(self.build_permit(rule_ids, collect_deciding_rule_ids(&obliging)))
     }
 
     /// Builds a permit that names the rules of both sets, and carries the obligations of the second.
     fn build_permit<'a>(&self, mut rule_ids: BTreeSet<&'a str>, obliging_rule_ids: BTreeSet<&'a str>) -> Decision {
         let obligations = self.collect_obligations(&obliging_rule_ids);
         rule_ids.extend(obliging_rule_ids);
-        Decision { outcome: Outcome::Permit, rules: self.rules_sorted_by_rank(rule_ids), obligations }
+        Decision { outcome: Outcome::Permit, rules: self.list_rules_by_rank(rule_ids), obligations }
     }
 
     /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.
@@ -234,7 +234,7 @@ impl Engine {
             return Some(false);
         }
         let obliging = self.run_authorizer(case, OBLIGE, None)?;
-        Some(Obligation::leave_a_form(&self.collect_obligations(&deciding_rule_ids(&obliging)), coarser))
+        Some(Obligation::leave_a_form(&self.collect_obligations(&collect_deciding_rule_ids(&obliging)), coarser))
     }
 
     fn collect_obligations(&self, rules: &BTreeSet<&str>) -> BTreeSet<Obligation> {
@@ -251,10 +251,10 @@ impl Engine {
     }
 
     fn build_denial(&self, ids: BTreeSet<&str>) -> Decision {
-        Decision { outcome: Outcome::Forbid, rules: self.rules_sorted_by_rank(ids), obligations: BTreeSet::new() }
+        Decision { outcome: Outcome::Forbid, rules: self.list_rules_by_rank(ids), obligations: BTreeSet::new() }
     }
 
-    fn rules_sorted_by_rank(&self, ids: BTreeSet<&str>) -> Vec<Arc<Rule>> {
+    fn list_rules_by_rank(&self, ids: BTreeSet<&str>) -> Vec<Arc<Rule>> {
         let mut rules: Vec<_> = ids.into_iter().filter_map(|id| self.rules.get(id).cloned()).collect();
         rules.sort_by(|a, b| (a.rank, &a.id).cmp(&(b.rank, &b.id)));
         rules
@@ -310,7 +310,7 @@ impl std::fmt::Debug for Engine {
     }
 }
 
-fn deciding_rule_ids(response: &Response) -> BTreeSet<&str> {
+fn collect_deciding_rule_ids(response: &Response) -> BTreeSet<&str> {
     response.diagnostics().reason().map(AsRef::<str>::as_ref).collect()
 }
 

@@ -166,7 +166,7 @@ impl ReleaseAudit {
     }
 
     /// The context that the rules see.
-    pub(crate) fn context(&self) -> DecisionContext {
+    pub(crate) fn build_decision_context(&self) -> DecisionContext {
         self.situation.clone().with_history(self.is_history())
     }
 
@@ -196,7 +196,7 @@ impl ReleaseAudit {
     pub fn input(&self, class: u32, recipient: usize) -> Option<DecisionInput> {
         let marking = self.classes.get(usize::try_from(class).ok()?)?.clone();
         let hub = self.recipients.get(recipient)?.clone();
-        Some(DecisionInput::release(marking, hub, self.context()))
+        Some(DecisionInput::release(marking, hub, self.build_decision_context()))
     }
 
     /// The marking classes released to a recipient. Empty if the object's top-level unit is withheld, as all others depend on it.

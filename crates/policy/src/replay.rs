@@ -144,7 +144,7 @@ fn replay_decisions(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
         }
 
         // Each marking class also has one decision on who may relay its ciphertext.
-        let replayed = engine.relay(marking, &audit.context());
+        let replayed = engine.relay(marking, &audit.build_decision_context());
         let logged = audit.relay.get(class as usize).copied();
         if logged != Some(replayed) {
             let logged = logged.map_or("nothing", |scope| scope.words()).to_owned();

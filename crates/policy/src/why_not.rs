@@ -279,7 +279,7 @@ fn list_audience_changes(marking: &MarkingClass, hub: &HubPrincipal) -> Vec<Sugg
 
 fn apply_changes(input: &DecisionInput, changes: &[SuggestedChange]) -> DecisionInput {
     let mut input = input.clone();
-    changes.iter().for_each(|change| change.apply(&mut input));
+    changes.iter().for_each(|change| change.apply_to_input(&mut input));
     input
 }
 
@@ -287,7 +287,7 @@ impl SuggestedChange {
     /// Simulates this suggestion, to find out whether it would let a hub get data that is now withheld. Edits only
     /// `input`, the facts that the sharing rules decide on: the receiving `hub`, the data's handling restrictions
     /// (`marking`), and the circumstances of publishing (`situation`).
-    fn apply(&self, input: &mut DecisionInput) {
+    fn apply_to_input(&self, input: &mut DecisionInput) {
         let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return };
 
         match self {

@@ -105,7 +105,7 @@ impl Db {
         Self { _lock: Some(lock), ..self }
     }
 
-    pub(crate) const fn databases(&self) -> Option<&Databases> {
+    pub(crate) const fn postgres_databases(&self) -> Option<&Databases> {
         match &self.backend {
             Backend::Embedded(_) => None,
             Backend::Postgres(databases) => Some(databases),
@@ -114,7 +114,7 @@ impl Db {
 
     /// The current storage problem, if any.
     pub(crate) fn current_problem(&self) -> Option<StorageProblem> {
-        match self.databases().map(|databases| databases.main.ensure_lease_held()) {
+        match self.postgres_databases().map(|databases| databases.main.ensure_lease_held()) {
             None => self.problems.most_urgent_problem(),
             // Only a lost lease is persistent: a rejected statement does not affect the next one.
             Some(held) => held.err().map(|lost| StorageProblem::Refused { detail: lost.to_string() }),
@@ -126,7 +126,7 @@ impl Db {
     }
 
     pub(crate) fn get(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
-        self.counters.count_reads(1);
+        self.counters.record_reads(1);
         match &self.backend {
             Backend::Embedded(rocks) => {
                 rocks.get(cf, key.as_ref()).map_err(|e| self.classify_and_record_read_error(&e))
@@ -143,7 +143,7 @@ impl Db {
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
         let Backend::Embedded(rocks) = &self.backend else { return Ok(self.get(cf, key)?.map(|value| read(&value))) };
-        self.counters.count_reads(1);
+        self.counters.record_reads(1);
         Ok(rocks
             .get_pinned(cf, key.as_ref())
             .map_err(|e| self.classify_and_record_read_error(&e))?
@@ -152,7 +152,7 @@ impl Db {
 
     /// The values of several keys, from one snapshot and in one call or round trip.
     pub(crate) fn get_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<Vec<u8>>>> {
-        self.counters.count_reads(keys.len());
+        self.counters.record_reads(keys.len());
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
         match &self.backend {
             _ if keys.is_empty() => Ok(Vec::new()),
@@ -166,21 +166,21 @@ impl Db {
     }
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
-        let Some(databases) = self.databases() else { return Ok(self.with_borrowed_value(cf, key, |_| ())?.is_some()) };
-        self.counters.count_reads(1);
+        let Some(databases) = self.postgres_databases() else { return Ok(self.with_borrowed_value(cf, key, |_| ())?.is_some()) };
+        self.counters.record_reads(1);
         Ok(databases.main.contains(cf.name(), key.as_ref())?)
     }
 
     /// [`Self::contains`] for several keys, in one round trip.
     pub(crate) fn contains_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<bool>> {
-        let Some(databases) = self.databases() else { return keys.iter().map(|key| self.contains(cf, key)).collect() };
-        self.counters.count_reads(keys.len());
+        let Some(databases) = self.postgres_databases() else { return keys.iter().map(|key| self.contains(cf, key)).collect() };
+        self.counters.record_reads(keys.len());
         Ok(databases.main.contains_many(cf.name(), &Vec::from_iter(keys.iter().map(AsRef::as_ref)))?)
     }
 
     /// Fails if an earlier read may have seen a commit whose outcome is unknown. Call it before acknowledging what was only read.
     pub(crate) fn ensure_reads_were_committed(&self) -> Result<()> {
-        self.databases().map_or(Ok(()), |databases| Ok(databases.main.ensure_reads_were_committed()?))
+        self.postgres_databases().map_or(Ok(()), |databases| Ok(databases.main.ensure_reads_were_committed()?))
     }
 
     pub(crate) fn notify_change(&self) {
@@ -297,7 +297,7 @@ impl Db {
 
     fn classify_and_record_read_error(&self, error: &rocksdb::Error) -> StoreError {
         let fault = classify_error(error, &self.path);
-        self.problems.record_read_error(&fault);
+        self.problems.record_if_damaged(&fault);
         fault
     }
 
@@ -307,7 +307,7 @@ impl Db {
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
-        self.databases().is_some_and(|databases| databases.main.is_read_only())
+        self.postgres_databases().is_some_and(|databases| databases.main.is_read_only())
     }
 }
 

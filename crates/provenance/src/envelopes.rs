@@ -184,7 +184,7 @@ impl Envelopes {
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
-        self.destroy_envelope(&mut batch, header)?;
+        self.stage_envelope_erasure(&mut batch, header)?;
         batch.commit()?;
         self.db.compact(Cf::Envelope, header.as_bytes());
         Ok(())
@@ -199,7 +199,7 @@ impl Envelopes {
         for header in headers {
             if !self.is_erased(header)? {
                 is_changed = true;
-                if self.destroy_envelope(&mut batch, header)? {
+                if self.stage_envelope_erasure(&mut batch, header)? {
                     to_compact.push(header);
                 }
             }
@@ -214,7 +214,7 @@ impl Envelopes {
     }
 
     /// Adds an erasure to `batch`. Returns whether bytes were stored, which remain on disk until a compaction.
-    pub(crate) fn destroy_envelope(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
+    pub(crate) fn stage_envelope_erasure(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
         if let Some(expires) = self.status(header)?.and_then(|status| status.expires) {
             batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(header.as_bytes()));
         }

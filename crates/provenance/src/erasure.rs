@@ -130,7 +130,7 @@ impl DataKeys {
     }
 
     /// Prevents reuse of a slot that the database refers to, even if its segment was lost.
-    pub(crate) fn reserve_slot(&self, id: DataKeyId) {
+    pub(crate) fn reserve_slots_through(&self, id: DataKeyId) {
         let mut next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
         *next = (*next).max(id.0.saturating_add(1));
     }

@@ -24,7 +24,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::{TILE_WIDTH, tiles_of};
 
-use self::checkpoints::{CheckpointSelector, key_period_bounds};
+use self::checkpoints::{CheckpointSelector, collect_key_period_bounds};
 use self::writer::BundleWriter;
 pub use self::writer::{BundleDestination, UnfinishedBundle};
 use crate::error::{Result, StoreError};
@@ -132,11 +132,11 @@ impl Store {
         for (record, stored) in records.iter().zip(sizes) {
             logs.extend(self.export_log(&mut writer, record, stored, scope, &mut selection)?);
         }
-        self.export_common_files(writer, scope, logs)
+        self.add_common_files_and_manifest(writer, scope, logs)
     }
 
     /// Adds the files that belong to no single log.
-    fn export_common_files(
+    fn add_common_files_and_manifest(
         &self,
         mut writer: BundleWriter,
         scope: &BundleScope,
@@ -206,8 +206,8 @@ impl Store {
         stored: TreeSize,
         scope: &BundleScope,
     ) -> Result<Option<TreeSize>> {
-        let mut selector = CheckpointSelector::new(stored, key_period_bounds(&scope.rosters, &record.id));
-        self.visit_checkpoints(&record.id, TreeSize(0), stored, |head| selector.push(head))?;
+        let mut selector = CheckpointSelector::new(stored, collect_key_period_bounds(&scope.rosters, &record.id));
+        self.visit_checkpoints(&record.id, TreeSize(0), stored, |head| selector.offer_checkpoint(head))?;
         let heads = selector.finish();
         let Some(newest) = heads.last() else { return Ok(None) };
 
@@ -255,7 +255,7 @@ impl Store {
         for (tile, width) in tiles_of(size) {
             writer.add_listed_file(
                 &LogPaths(record.id).tile(tile, width),
-                &tree.tile_bytes(tile.level, tile.index, width)?,
+                &tree.read_tile_bytes(tile.level, tile.index, width)?,
             )?;
         }
         Ok(())
@@ -325,7 +325,7 @@ impl Store {
         // So far, the entries have only their public records. Load the private ones, and attach the selected.
         if let Some(filter) = private_filter {
             let openings = self.logs.openings(&record.id, LeafIndex(start), leaves.len())?;
-            filter.attach_openings(start, &mut entries, openings.into_iter().collect())?;
+            filter.attach_or_withhold_openings(start, &mut entries, openings.into_iter().collect())?;
         }
 
         // A tile with neither headers nor records needs no sidecar.
@@ -399,7 +399,7 @@ impl PrivateRecordFilter<'_, '_> {
     /// A log entry shows only a hash of its record. The data that reveals the record is its opening, and `openings`
     /// has the stored ones. An entry can also have extra data for auditors (its audit part), which is exported
     /// later unless we add the entry to `self.withheld`.
-    fn attach_openings(
+    fn attach_or_withhold_openings(
         &mut self,
         start: u64,
         entries: &mut [Entry],

@@ -90,7 +90,7 @@ impl Store {
                 let disposition = decide(&record, leaf);
                 decisions.push(ObjectDecision { key, disposition, record });
             }
-            destroyed += self.apply_dispositions(decisions)?;
+            destroyed += self.destroy_objects_and_queue_receipts(decisions)?;
         }
 
         self.purge_deleted_object_rows();
@@ -113,7 +113,7 @@ impl Store {
     ///
     /// A decision comes with a receipt, our statement of what we did with the object. Receipts are queued for our
     /// log.
-    fn apply_dispositions(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
+    fn destroy_objects_and_queue_receipts(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
         let _commit = self.db.lock_commit();
 
         // Each object is encrypted under its own data key. The keys go first, so that even after a crash no receipt
@@ -149,7 +149,7 @@ impl Store {
         let mut data_keys: Vec<DataKeyId> = Vec::new();
         for ObjectDecision { key, disposition, record } in decisions {
             if matches!(disposition, ObjectDisposition::Destroyed(_)) {
-                data_keys.extend(self.objects.find_verified_data_key(key, record)?);
+                data_keys.extend(self.objects.find_data_key_to_destroy(key, record)?);
             }
         }
         self.keys.data_keys()?.destroy(&data_keys)
@@ -171,7 +171,7 @@ impl Store {
             self.delete_audience_keys_and_inbox(&log.id)?;
             self.destroy_private_openings(&log.id, &kept_leaves)?;
         }
-        self.delete_rows(Cf::EnvelopeMeta, delete_envelope_if_foreign)?;
+        self.visit_rows_in_write_batches(Cf::EnvelopeMeta, delete_envelope_if_foreign)?;
 
         // This hub's own cases have documents, which nothing could find or erase once their entries are gone.
         let mut reviews = Vec::new();
@@ -224,7 +224,7 @@ impl Store {
         }
     }
 
-    fn delete_rows(&self, cf: Cf, mut delete: impl FnMut(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>) -> Result<()> {
+    fn visit_rows_in_write_batches(&self, cf: Cf, mut delete: impl FnMut(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut rows = self.db.scan(cf, &[], None).peekable();
         while rows.peek().is_some() {

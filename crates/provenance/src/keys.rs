@@ -147,7 +147,7 @@ impl Keys {
     }
 
     /// Checks that a data key exists, without the token. Succeeds if no key directory is attached.
-    pub(crate) fn check_locked_key(&self, id: DataKeyId) -> Result<()> {
+    pub(crate) fn check_key_slot_exists(&self, id: DataKeyId) -> Result<()> {
         match self.locked_keys.get() {
             None => Ok(()),
             Some(dir) if !dir.join(KEK).is_file() => Err(StoreError::DataKeys { path: dir.clone() }),

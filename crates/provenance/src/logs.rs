@@ -101,12 +101,12 @@ impl Logs {
 
     /// The number of stored leaves of a log.
     pub fn log_size(&self, id: &LogId) -> Result<TreeSize> {
-        self.size(self.log_number(id)?)
+        self.load_tree_size(self.log_number(id)?)
     }
 
     /// Frontier over all stored leaves, recomputed from the right-edge tiles.
     pub fn frontier(&self, id: &LogId) -> Result<Frontier> {
-        self.load_edges(self.log_number(id)?)?.frontier()
+        self.load_edges(self.log_number(id)?)?.compute_frontier()
     }
 
     /// The log's nodes, for proofs.
@@ -159,7 +159,7 @@ impl Logs {
 
         // While we catch up, the head may be ahead of our entries. Its root can be checked only at the same size.
         if let Some(head) = head {
-            if head.head.size == edges.size() && head.head.root != edges.frontier()?.root() {
+            if head.head.size == edges.size() && head.head.root != edges.compute_frontier()?.root() {
                 return Err(StoreError::RootMismatch { size: head.head.size });
             }
             self.put_head_if_newer(&mut batch, id, number, head)?;
@@ -171,7 +171,7 @@ impl Logs {
 
         // Update the cached right edge of the tree only after the commit has succeeded.
         let size = edges.size();
-        self.set_edges(number, edges);
+        self.cache_edge_tiles(number, edges);
         Ok(size)
     }
 
@@ -211,7 +211,7 @@ impl Logs {
     /// [`StoreError::UnknownLog`], [`StoreError::Gap`] for leaves that are being fetched again.
     pub fn entries(&self, id: &LogId, range: Range<u64>) -> Result<Vec<Entry>> {
         let number = self.log_number(id)?;
-        let end = range.end.min(self.size(number)?.0);
+        let end = range.end.min(self.load_tree_size(number)?.0);
         let mut entries = Vec::new();
         let mut at = range.start;
         while at < end {
@@ -230,7 +230,7 @@ impl Logs {
     /// [`StoreError::OutOfRange`] and those of [`Logs::entries`].
     pub fn entries_at(&self, id: &LogId, indexes: &[LeafIndex]) -> Result<Vec<Entry>> {
         let number = self.log_number(id)?;
-        let mut size = self.size(number)?;
+        let mut size = self.load_tree_size(number)?;
         // A commit's rows are visible just before the cached size grows, and the caller may have its index from one of them.
         if indexes.last().is_some_and(|last| last.0 >= size.0) {
             size = EdgeTiles::load(&self.db, number)?.size();
@@ -314,12 +314,12 @@ impl Logs {
     }
 
     /// The tree size, read without cloning the edges.
-    fn size(&self, number: LogNumber) -> Result<TreeSize> {
+    fn load_tree_size(&self, number: LogNumber) -> Result<TreeSize> {
         let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(EdgeTiles::size);
         cached.map_or_else(|| Ok(self.load_edges(number)?.size()), Ok)
     }
 
-    pub(crate) fn set_edges(&self, number: LogNumber, edges: EdgeTiles) {
+    pub(crate) fn cache_edge_tiles(&self, number: LogNumber, edges: EdgeTiles) {
         self.edges.lock().unwrap_or_else(PoisonError::into_inner).insert(number, edges);
     }
 
@@ -337,14 +337,14 @@ impl Logs {
         }
 
         let hashes: Vec<NodeHash> = entries.iter().map(|entry| entry.leaf.hash()).collect();
-        Self::index_entries(batch, number, first.0, entries, &hashes);
-        self.put_bundles(batch, number, first.0, entries)?;
+        Self::put_indexes_and_openings(batch, number, first.0, entries, &hashes);
+        self.append_leaf_rows(batch, number, first.0, entries)?;
         edges.append_and_put_tiles(batch, number, hashes.into_iter());
         Ok(edges)
     }
 
     /// Puts the index rows and public openings of consecutive leaves into the batch.
-    fn index_entries(batch: &mut Batch<'_>, log: LogNumber, first: u64, entries: &[&Entry], hashes: &[NodeHash]) {
+    fn put_indexes_and_openings(batch: &mut Batch<'_>, log: LogNumber, first: u64, entries: &[&Entry], hashes: &[NodeHash]) {
         for ((index, entry), hash) in (first..).zip(entries).zip(hashes) {
             let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
             Self::put_indexes(batch, log, LeafIndex(index), hash, header);
@@ -363,13 +363,13 @@ impl Logs {
     ) -> Result<bool> {
         let newer = self.head(id)?.is_none_or(|last| last.head.size < head.head.size);
         if newer {
-            Self::put_own_head(batch, number, head);
+            Self::put_head_and_checkpoint(batch, number, head);
         }
         Ok(newer)
     }
 
     /// Stores a checkpoint as the newest head without comparing sizes, because this hub may sign the same size again later.
-    pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LogNumber, head: &StoredHead) {
+    pub(crate) fn put_head_and_checkpoint(batch: &mut Batch<'_>, number: LogNumber, head: &StoredHead) {
         batch.put_row(Cf::Head, Key::from_log(number).append_byte(HEAD_SIGNED), head);
         batch.put_row(Cf::Checkpoint, Key::from_log(number).append_number(head.head.size.0), head);
     }
@@ -435,7 +435,7 @@ mod tests {
         let hash = leaf.hash();
         store.logs.commit_mirror(&LOG, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
         // What another thread sees between the commit and the update of the cache.
-        store.logs.set_edges(store.logs.log_number(&LOG).unwrap(), EdgeTiles::default());
+        store.logs.cache_edge_tiles(store.logs.log_number(&LOG).unwrap(), EdgeTiles::default());
 
         let index = store.logs.index_of(&LOG, &hash).unwrap().unwrap();
         assert_eq!(store.logs.entry(&LOG, index).unwrap().leaf.hash(), hash);

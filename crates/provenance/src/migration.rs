@@ -92,8 +92,8 @@ impl Store {
 
     /// Replaces the plaintext in object records, queued appends and private rows.
     fn encrypt_rows_in_place(&self) -> Result<()> {
-        self.rewrite_rows(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
-        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_queued_append(batch, key, value))?;
+        self.rewrite_rows(Cf::Object, &[], |batch, key, value| self.encrypt_and_store_record_details(batch, key, value))?;
+        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_and_rewrite_queued_append(batch, key, value))?;
 
         for (cf, prefix) in PRIVATE_ROWS {
             self.rewrite_rows(cf, prefix, |batch, key, value| {
@@ -150,7 +150,7 @@ impl Store {
         batch.commit()
     }
 
-    fn encrypt_record(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
+    fn encrypt_and_store_record_details(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
         let mut record: ObjectRecord = decode_row(Cf::Object, value)?;
         if record.title.is_empty() && record.observables.is_empty() {
             return Ok(());
@@ -162,7 +162,7 @@ impl Store {
         Ok(())
     }
 
-    fn encrypt_queued_append(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
+    fn encrypt_and_rewrite_queued_append(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
         let mut intake: DurableAppend = decode_row(Cf::Intake, value)?;
         for object in intake.leaves.iter_mut().filter_map(|leaf| leaf.object.as_mut()) {
             if object.entry.is_none() {

@@ -49,13 +49,13 @@ impl Objects {
     /// [`StoreError::UnknownLog`].
     pub fn object(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>> {
         let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
-        record.map(|record| self.with_decrypted_details(record)).transpose()
+        record.map(|record| self.add_details_and_fork_status(record)).transpose()
     }
 
     /// All records of a uuid, by version, then origin log.
     pub fn object_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.with_decrypted_details(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.add_details_and_fork_status(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Records in the order of storing, from a time on, at most `limit`.
@@ -73,7 +73,7 @@ impl Objects {
     /// Records by uuid, version and log, from a uuid on.
     pub fn objects_from(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, &[], Some(from.as_bytes()));
-        rows.map(move |row| self.with_decrypted_details(decode_row(Cf::Object, &row?.1)?))
+        rows.map(move |row| self.add_details_and_fork_status(decode_row(Cf::Object, &row?.1)?))
     }
 
     /// Decrypts an object's whole payload. [`Objects::read_payload`] streams it instead.
@@ -108,7 +108,7 @@ impl Objects {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         if record.data_key.is_some() {
-            self.keys.data_keys()?.destroy(self.find_verified_data_key(key.as_ref(), &record)?.as_slice())?;
+            self.keys.data_keys()?.destroy(self.find_data_key_to_destroy(key.as_ref(), &record)?.as_slice())?;
         }
 
         let mut batch = self.db.new_batch();
@@ -154,7 +154,7 @@ impl Objects {
         put_record_and_change(batch, &key, before, &cleared)
     }
 
-    pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
+    pub(crate) fn encrypt_objects_and_persist_keys(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
         let mut keys = Vec::with_capacity(objects.len());
         let mut encrypted = Vec::with_capacity(objects.len());
         for NewObject { mut record, mut payload, observables } in objects {
@@ -184,17 +184,17 @@ impl Objects {
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
         let Some(ciphertext) = batch.take_stored_bytes(Cf::Payload, &key)? else { return Ok(None) };
         let entry = StoredEntry::read(&self.db, &key)?;
-        delete_record(batch, &key, &record)?;
+        delete_record_and_derived_rows(batch, &key, &record)?;
         Ok(Some(EncryptedObject { record, ciphertext, entry }))
     }
 
     fn read_record(&self, key: &[u8]) -> Result<ObjectRecord> {
         let record = self.db.get_row(Cf::Object, key)?.ok_or(StoreError::Inconsistent { what: "object index" })?;
-        self.with_decrypted_details(record)
+        self.add_details_and_fork_status(record)
     }
 
     /// A record with its title and values decrypted, where that is possible.
-    fn with_decrypted_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    fn add_details_and_fork_status(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if let Some(details) = self.catalog.details(&record)? {
             record.title = details.title;
             record.observables = details.observables;
@@ -203,7 +203,7 @@ impl Objects {
     }
 
     /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::can_decrypt_with`].
-    pub(crate) fn find_verified_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
+    pub(crate) fn find_data_key_to_destroy(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
         let (Some(id), Some(ciphertext)) = (record.data_key, self.db.get_stored_bytes(Cf::Payload, key)?) else {
             return Ok(record.data_key);
         };
@@ -231,7 +231,7 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
     };
     let keys = Vec::from_iter(objects.iter().map(key));
     let unindexed = StoredEntry::unindexed(Vec::new());
-    batch.prefetch_piece_refs(Cf::Payload, keys.iter())?;
+    batch.cache_keys_without_pieces(Cf::Payload, keys.iter())?;
 
     let mut entries = Vec::with_capacity(objects.len());
     let mut changes = Vec::with_capacity(objects.len());
@@ -269,7 +269,7 @@ fn put_record_and_change(
     }
 }
 
-pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
+pub(crate) fn delete_record_and_derived_rows(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
     extracts::delete_version_extracts(batch, record);
     batch.delete(Cf::Object, key);
     batch.delete(Cf::ObjectByTime, time_key(key, record));

@@ -33,14 +33,14 @@ impl Store {
     }
 
     fn lock_and_open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        Self::open_with_lock(path, options, StoreLock::acquire(path)?)
+        Self::open_and_remove_leftovers(path, options, StoreLock::acquire(path)?)
     }
 
-    pub(crate) fn open_with_lock(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
-        let db = open_embedded(path, options, lock)?;
+    pub(crate) fn open_and_remove_leftovers(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
+        let db = open_and_upgrade_embedded(path, options, lock)?;
         db.ensure_no_migration_marker()?;
         let store = Self::from_db(db)?;
-        store.remove_interrupted_backup();
+        store.remove_leftover_backup_snapshot();
         // A full or damaged disk must not keep a node from starting.
         if let Err(error) = store.delete_orphaned_pieces() {
             tracing::warn!(%error, "cannot delete unused pieces of large values; retrying at the next start");
@@ -60,7 +60,7 @@ impl Store {
 }
 
 /// Opens RocksDB at the current schema.
-pub(crate) fn open_embedded(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Db> {
+pub(crate) fn open_and_upgrade_embedded(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Db> {
     let mut db = Db::open(path, options)?;
     upgrade_schema(&db)?;
     if db.drop_family(PLAINTEXT_INDEX)? {

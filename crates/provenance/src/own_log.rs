@@ -183,7 +183,7 @@ impl Store {
     /// Loads the tree and the heads of this hub's log, and checks that the newest head matches the tree.
     pub(crate) fn load_own_log_state(&self, log: &LogId) -> Result<StoredLogState> {
         let number = self.logs.log_number(log)?;
-        let frontier = self.logs.load_edges(number)?.frontier()?;
+        let frontier = self.logs.load_edges(number)?.compute_frontier()?;
         let signed = self.logs.head(log)?;
         let pending = match self.read_pending_head(number)? {
             Some(row) => {
@@ -209,7 +209,7 @@ impl Store {
     ///
     /// `head` is the resulting size and root hash, which will be signed next. `intakes` are the rows of the on-disk
     /// queue in which the leaves have waited.
-    pub(crate) fn persist_flush(
+    pub(crate) fn commit_unsigned_leaves(
         &self,
         log: &LogId,
         first: LeafIndex,
@@ -224,7 +224,7 @@ impl Store {
         // Extend the Merkle tree. Its right edge gives its size and root, which must be exactly what will be signed.
         let entries: Vec<&Entry> = leaves.iter().map(|leaf| &leaf.entry).collect();
         let edges = self.logs.put_entries(&mut batch, number, first, &entries)?;
-        if edges.size() != head.size || edges.frontier()?.root() != head.root {
+        if edges.size() != head.size || edges.compute_frontier()?.root() != head.root {
             return Err(StoreError::RootMismatch { size: head.size });
         }
 
@@ -243,14 +243,14 @@ impl Store {
 
         // Update the cached edge of the tree only once the commit has succeeded.
         batch.commit()?;
-        self.logs.set_edges(number, edges);
+        self.logs.cache_edge_tiles(number, edges);
         Ok(())
     }
 
-    pub(crate) fn persist_note(&self, log: &LogId, note: &StoredHead) -> Result<()> {
+    pub(crate) fn commit_signed_head(&self, log: &LogId, note: &StoredHead) -> Result<()> {
         let number = self.logs.log_number(log)?;
         let mut batch = self.db.new_batch();
-        Logs::put_own_head(&mut batch, number, note);
+        Logs::put_head_and_checkpoint(&mut batch, number, note);
         batch.delete(Cf::Head, pending_key(number));
         batch.commit()
     }
@@ -321,7 +321,7 @@ fn put_leaf_contents(
     leaves: &[&PreparedLeaf],
 ) -> Result<()> {
     let with_envelope = leaves.iter().filter(|leaf| leaf.envelope.is_some());
-    batch.prefetch_piece_refs(Cf::Envelope, with_envelope.map(|leaf| leaf.entry.leaf.binding))?;
+    batch.cache_keys_without_pieces(Cf::Envelope, with_envelope.map(|leaf| leaf.entry.leaf.binding))?;
 
     let mut objects = Vec::new();
     for (index, leaf) in (first.0..).zip(leaves) {

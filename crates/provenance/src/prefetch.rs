@@ -23,7 +23,7 @@ impl Store {
     /// Prefetches for [`current`](crate::catalog::Catalog::current) and [`details`](crate::catalog::Catalog::details).
     pub fn prefetch_current(&self, uuids: &[ObjectUuid]) -> Prefetch {
         let records = self.prefetch_records(uuids.iter().copied());
-        let Some(databases) = self.db.databases() else { return records };
+        let Some(databases) = self.db.postgres_databases() else { return records };
         if records.0.is_empty() {
             return records;
         }

@@ -5,7 +5,7 @@ use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, ObjectVersion, UnixSec
 use crate::catalog::{ChangeKind, feed};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
-use crate::objects::{delete_record, put_objects};
+use crate::objects::{delete_record_and_derived_rows, put_objects};
 use crate::own_log::{PublishKey, PublishState};
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, time_key};
 use crate::schema::{Cf, Key};
@@ -56,7 +56,7 @@ impl Store {
 
         if let Some(replaced) = self.db.get_row::<ObjectRecord>(Cf::Object, &target)? {
             self.destroy_data_key(&target, &replaced)?;
-            delete_record(&mut batch, &target, &replaced)?;
+            delete_record_and_derived_rows(&mut batch, &target, &replaced)?;
         }
 
         put_objects(&mut batch, &[(self.logs.log_number(&view.log)?, release, &moved)])?;
@@ -77,7 +77,7 @@ impl Store {
 
         let mut batch = self.db.new_batch();
         batch.delete_stored_bytes(Cf::Payload, &key)?;
-        delete_record(&mut batch, &key, &record)?;
+        delete_record_and_derived_rows(&mut batch, &key, &record)?;
         batch.commit()
     }
 
@@ -94,7 +94,7 @@ impl Store {
     }
 
     fn destroy_data_key(&self, key: &Key, record: &ObjectRecord) -> Result<()> {
-        if let Some(id) = self.objects.find_verified_data_key(key.as_ref(), record)? {
+        if let Some(id) = self.objects.find_data_key_to_destroy(key.as_ref(), record)? {
             self.keys.data_keys()?.destroy(&[id])?;
         }
         Ok(())

@@ -93,9 +93,9 @@ impl Store {
     pub fn receive(&self, mut receptions: Vec<ProcessedLeaf>) -> Result<()> {
         // Write large envelopes and encrypt the objects before taking the lock.
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
-        let envelopes = self.take_envelopes(&mut receptions, destroyed.clone())?;
+        let envelopes = self.take_and_spool_envelopes(&mut receptions, destroyed.clone())?;
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
-        let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects(objects)? };
+        let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects_and_persist_keys(objects)? };
 
         // Counters and statuses are read and then updated.
         let _commit = self.db.lock_commit();
@@ -110,7 +110,7 @@ impl Store {
         // Receipts and inbox share the batch, so after a crash each leaf is either done or still waiting.
         let receipts = receptions.iter_mut().filter_map(|reception| reception.statement.take());
         statements::enqueue_statements(&mut batch, receipts.collect())?;
-        self.put_receptions(&mut batch, &receptions)?;
+        self.put_results_and_update_inbox(&mut batch, &receptions)?;
         self.commit_and_destroy_envelopes(batch, &destroyed)
     }
 
@@ -118,7 +118,7 @@ impl Store {
     fn commit_and_destroy_envelopes(&self, mut batch: Batch<'_>, destroyed: &BTreeSet<HeaderDigest>) -> Result<()> {
         let mut to_compact = Vec::new();
         for digest in destroyed {
-            let had_bytes = self.envelopes.destroy_envelope(&mut batch, digest)?;
+            let had_bytes = self.envelopes.stage_envelope_erasure(&mut batch, digest)?;
             if had_bytes {
                 to_compact.push(digest);
             }
@@ -142,12 +142,12 @@ impl Store {
     }
 
     /// Stores the keys, openings and review entries of the leaves, and their new state in the inbox.
-    fn put_receptions(&self, batch: &mut Batch<'_>, receptions: &[ProcessedLeaf]) -> Result<()> {
+    fn put_results_and_update_inbox(&self, batch: &mut Batch<'_>, receptions: &[ProcessedLeaf]) -> Result<()> {
         // If a leaf occurs twice, its last state counts.
         let mut inbox_states = BTreeMap::new();
         for reception in receptions {
             let log = self.logs.log_number(&reception.log)?;
-            self.put_reception(batch, log, reception)?;
+            self.put_key_opening_and_review(batch, log, reception)?;
             inbox_states.insert((log, reception.index), reception.awaits);
         }
 
@@ -162,7 +162,7 @@ impl Store {
     }
 
     /// Takes the envelopes out of the receptions, each once, except those in `seen`.
-    fn take_envelopes(
+    fn take_and_spool_envelopes(
         &self,
         receptions: &mut [ProcessedLeaf],
         mut seen: BTreeSet<HeaderDigest>,
@@ -205,7 +205,7 @@ impl Store {
         Ok(object.payload.take_envelope_key().map(|key| EnvelopeSourceLeaf { log, index, key }))
     }
 
-    fn put_reception(&self, batch: &mut Batch<'_>, log: LogNumber, reception: &ProcessedLeaf) -> Result<()> {
+    fn put_key_opening_and_review(&self, batch: &mut Batch<'_>, log: LogNumber, reception: &ProcessedLeaf) -> Result<()> {
         let leaf = Key::from_leaf(log, reception.index);
         if let Some(key) = &reception.audience_key {
             self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;

@@ -58,7 +58,7 @@ fn put_or_delete_queue_row(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves
 }
 
 /// Frees the idempotency keys of leaves that will never be logged. Keeps those with an object as [`ClosedPublish`]es.
-fn discard_leaves(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>) -> Result<()> {
+fn discard_leaves_keeping_objects(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>) -> Result<()> {
     let mut next_row = reserve_number(batch, "intake")?;
     for leaf in leaves {
         if let Some(key) = leaf.publish_key {
@@ -131,7 +131,7 @@ impl Store {
             leaves.extend(intake.leaves);
             batch.delete(Cf::Intake, Key::from_number(row));
         }
-        discard_leaves(&mut batch, leaves)?;
+        discard_leaves_keeping_objects(&mut batch, leaves)?;
 
         // Drop the signed root hashes (heads) beyond the new end. If any leaves were removed, cut the Merkle tree too.
         self.logs.truncate_heads(&mut batch, number, first)?;
@@ -245,7 +245,7 @@ impl Store {
         self.logs.truncate_bundles(&mut batch, log, size.0..end.0)?;
         let edges = self.logs.load_edges(log)?.truncate(&self.db, &mut batch, log, size)?;
         batch.delete(Cf::Head, pending_key(log));
-        batch.commit().map(|()| self.logs.set_edges(log, edges))
+        batch.commit().map(|()| self.logs.cache_edge_tiles(log, edges))
     }
 
     /// Reconciles the queue of entries (leaves) that wait for this hub's log with that log, once it is recovered.
@@ -376,7 +376,7 @@ impl Store {
         number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
-        let mut undo_records = self.find_publish_keys(number, first)?;
+        let mut undo_records = self.collect_publish_key_undo_records(number, first)?;
 
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
@@ -391,7 +391,7 @@ impl Store {
     }
 
     /// Starts an undo record for each leaf from `first` on that has an idempotency key.
-    fn find_publish_keys(&self, number: LogNumber, first: LeafIndex) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
+    fn collect_publish_key_undo_records(&self, number: LogNumber, first: LeafIndex) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
         let mut undo_records = BTreeMap::new();
         for row in self.db.scan(Cf::PublishKey, &[], None) {
             let (key, value) = row?;

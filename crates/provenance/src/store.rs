@@ -166,7 +166,7 @@ impl Store {
 
     /// Whether the store is in PostgreSQL. Snapshots and repair then fail with [`PostgresError::EmbeddedOnly`](crate::error::PostgresError::EmbeddedOnly)'s message.
     pub fn is_postgres(&self) -> bool {
-        self.db.databases().is_some()
+        self.db.postgres_databases().is_some()
     }
 
     /// Whether the store was opened with [`Store::open_replica`].
@@ -176,7 +176,7 @@ impl Store {
 
     /// [`DataKeys::open`] for either back end; with PostgreSQL, `dir` only appears in messages. A replica creates nothing.
     pub fn open_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<DataKeys> {
-        match self.db.databases() {
+        match self.db.postgres_databases() {
             Some(databases) => DataKeys::open_in_postgres(KeySlots::new(databases), dir, keys, name),
             None => DataKeys::open(dir, keys, name),
         }
@@ -184,7 +184,7 @@ impl Store {
 
     /// [`DataKeys::rewrap`] for either back end.
     pub fn rewrap_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
-        match self.db.databases() {
+        match self.db.postgres_databases() {
             Some(databases) => DataKeys::rewrap_in_postgres(&KeySlots::new(databases), keys, name),
             None => DataKeys::rewrap(dir, keys, name),
         }
@@ -192,7 +192,7 @@ impl Store {
 
     /// [`DataKeys::after_restore`] for either back end.
     pub fn after_restore(&self, dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
-        let Some(databases) = self.db.databases() else { return DataKeys::after_restore(dir, handle) };
+        let Some(databases) = self.db.postgres_databases() else { return DataKeys::after_restore(dir, handle) };
         let slots = KeySlots::new(databases);
         if slots.are_restored()? {
             handle()?;
@@ -203,7 +203,7 @@ impl Store {
 
     /// [`Fence::open`] for either back end; with PostgreSQL, `dir` only appears in messages. [`crate::LogWriter`] calls this itself.
     pub fn open_fence(&self, dir: &Path, origin: &Origin) -> Result<Fence> {
-        match self.db.databases() {
+        match self.db.postgres_databases() {
             Some(databases) => Fence::open_in_postgres(&databases.main, dir, origin),
             None => Fence::open(dir, origin),
         }

@@ -41,7 +41,7 @@ impl Store {
     /// [`StoreError::Foreign`] if another log, or another history of this one, is there; [`StoreError::OutOfRange`]
     /// without a signed head over stored leaves; I/O errors.
     pub fn write_tiles(&self, log: &LogId, directory: &Path) -> Result<TileExport> {
-        let head = self.newest_complete_head(log)?;
+        let head = self.find_newest_complete_head(log)?;
         let size = head.head.size;
         self.check_earlier_export(log, &directory.join(CHECKPOINT), &head)?;
         self.claim_export_directory(log, &directory.join(ORIGIN))?;
@@ -62,12 +62,12 @@ impl Store {
     fn write_missing_tiles(&self, files: &mut TileFileWriter<'_>, log: &LogId, size: TreeSize) -> Result<()> {
         for (number, width) in leaf_bundles(size) {
             let path = format!("tile/entries/{}", number_path(number, width));
-            files.write_if_missing(&path, width, || self.encode_entry_bundle(log, number, width))?;
+            files.write_missing_and_remove_partials(&path, width, || self.encode_entry_bundle(log, number, width))?;
         }
         for (tile, width) in tiles_of(size) {
-            files.write_if_missing(&tile.path(width), width, || {
+            files.write_missing_and_remove_partials(&tile.path(width), width, || {
                 // Use a new tree per tile, because a tree caches every tile that it reads.
-                self.logs.tree(log)?.tile_bytes(tile.level, tile.index, width)
+                self.logs.tree(log)?.read_tile_bytes(tile.level, tile.index, width)
             })?;
         }
         Ok(())
@@ -81,7 +81,7 @@ impl Store {
     }
 
     /// The largest signed head whose leaves are all here. A mirror may hold a newer one.
-    fn newest_complete_head(&self, log: &LogId) -> Result<StoredHead> {
+    fn find_newest_complete_head(&self, log: &LogId) -> Result<StoredHead> {
         let stored = self.logs.log_size(log)?;
         let absent = StoreError::OutOfRange { index: cresset_protocol::ids::LeafIndex(0), size: stored };
         if let Some(head) = self.logs.head(log)?.filter(|head| head.head.size <= stored) {
@@ -125,7 +125,7 @@ struct TileFileWriter<'a> {
 }
 
 impl TileFileWriter<'_> {
-    fn write_if_missing(&mut self, path: &str, width: u64, content: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
+    fn write_missing_and_remove_partials(&mut self, path: &str, width: u64, content: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
         let target = self.directory.join(path);
         if target.is_file() {
             self.kept += 1;

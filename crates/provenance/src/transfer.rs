@@ -235,7 +235,7 @@ fn read_batch(
     while done.bytes < batch_end
         && let Some(row) = rows.next().transpose()?
     {
-        done.count_row(&row);
+        done.add_row(&row);
         batch.push(row);
     }
     Ok(batch)
@@ -279,7 +279,7 @@ fn verify_part(
         let Some(row) = original else { break };
 
         // Report progress at regular steps.
-        done.count_row(&row);
+        done.add_row(&row);
         if done.bytes - reported_bytes >= STEP_BYTES as u64 {
             progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done: *done });
             reported_bytes = done.bytes;
@@ -294,7 +294,7 @@ fn verify_part(
 }
 
 impl MigrationTotals {
-    fn count_row(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
+    fn add_row(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
         self.rows += 1;
         self.bytes += (key.len() + value.len()) as u64;
     }

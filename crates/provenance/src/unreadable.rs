@@ -103,7 +103,7 @@ impl Store {
             }
             let (item, id) = entry?;
             // Even if the key is lost, its id must not be given to another item.
-            keys.reserve_slot(id);
+            keys.reserve_slots_through(id);
             if !was_verified || !slots.is_intact(id) {
                 self.probe_and_record_readability(item)?;
             }
@@ -112,7 +112,7 @@ impl Store {
 
         // The items that were skipped above may still have lost their payload.
         if was_verified {
-            self.check_payloads_exist(should_continue)?;
+            self.record_missing_payloads(should_continue)?;
         }
 
         // Set the marker for the next check if all counts are zero, and clear it otherwise.
@@ -157,7 +157,7 @@ impl Store {
                 EncryptedItem::Object(object) => {
                     self.objects.delete_content_and_set_status(&mut batch, object, ObjectStatus::Withdrawn)?
                 }
-                EncryptedItem::Document(queue, number) => queue.delete(&mut batch, *number)?,
+                EncryptedItem::Document(queue, number) => queue.delete_entry_and_document(&mut batch, *number)?,
             }
         }
         if self.keys.data_keys().is_ok() {
@@ -184,13 +184,13 @@ impl Store {
     }
 
     /// Decrypts all documents or, without the token, checks that their keys exist.
-    pub(crate) fn check_documents(&self) -> Result<()> {
+    pub(crate) fn record_unreadable_documents(&self) -> Result<()> {
         for keyed in self.scan_document_key_ids() {
             let (item, id) = keyed?;
             if self.keys.data_keys().is_ok() {
                 self.probe_and_record_readability(item)?
             } else {
-                self.keys.record_read_outcome(item, &self.keys.check_locked_key(id))
+                self.keys.record_read_outcome(item, &self.keys.check_key_slot_exists(id))
             }
         }
         Ok(())
@@ -212,7 +212,7 @@ impl Store {
     }
 
     /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.
-    fn check_payloads_exist(&self, should_continue: impl Fn() -> bool) -> Result<()> {
+    fn record_missing_payloads(&self, should_continue: impl Fn() -> bool) -> Result<()> {
         let mut keyed = self.scan_object_key_ids().peekable();
         while keyed.peek().is_some() && should_continue() {
             let mut items = Vec::new();

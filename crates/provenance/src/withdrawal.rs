@@ -39,7 +39,7 @@ impl Store {
         // This destroys the keys at once, so no receipt is stored for an object that can still be read.
         let erased = self.erase_objects(&mut batch, &update.erased)?;
 
-        self.put_or_delete_sealed_cursors(&mut batch, &update.cursors)?;
+        self.put_or_delete_cursors(&mut batch, &update.cursors)?;
         statements::enqueue_statements(&mut batch, update.statements)?;
         batch.commit()?;
 
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Writes each cursor that has a value, and deletes the others.
-    fn put_or_delete_sealed_cursors(&self, batch: &mut Batch<'_>, cursors: &[(String, Option<Vec<u8>>)]) -> Result<()> {
+    fn put_or_delete_cursors(&self, batch: &mut Batch<'_>, cursors: &[(String, Option<Vec<u8>>)]) -> Result<()> {
         for (name, value) in cursors {
             match value {
                 Some(value) => batch.put(Cf::Cursor, name, self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?),
@@ -95,7 +95,7 @@ impl Store {
             let key = self.logs.object_key(object)?;
             let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
             if let Some(record) = record.filter(|record| record.data_key.is_some()) {
-                data_keys.extend(self.objects.find_verified_data_key(key.as_ref(), &record)?);
+                data_keys.extend(self.objects.find_data_key_to_destroy(key.as_ref(), &record)?);
                 self.objects.delete_content_and_set_status(batch, object, ObjectStatus::Withdrawn)?;
                 rows.push(key);
             }

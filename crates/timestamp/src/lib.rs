@@ -80,7 +80,7 @@ impl TimestampToken {
         let [status, token @ ..] = &response[..] else { return Err(TimestampError::Malformed) };
         check_status(*status)?;
         let [token] = token else { return Err(TimestampError::Malformed) };
-        let (info, signer) = signature::verify_token(*token)?;
+        let (info, signer) = signature::parse_and_verify_token(*token)?;
         Self::from_signed_info(info, signer)
     }
 

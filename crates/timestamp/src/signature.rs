@@ -89,7 +89,7 @@ impl ExtendedKeyUsageValidator for SignerUsage {
 }
 
 /// Verifies a `TimeStampToken`. Returns its encoded `TSTInfo`, and who signed it.
-pub(crate) fn verify_token(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), TimestampError> {
+pub(crate) fn parse_and_verify_token(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), TimestampError> {
     let signed_data = parse_members(parse_content(token, SIGNED_DATA)?, Tag::Sequence)?;
     let [_version, _digests, encapsulated, certificates, .., signers] = signed_data[..] else {
         return Err(TimestampError::Signature);

@@ -9,14 +9,14 @@ use cresset_protocol::signing::{
 use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 
-pub(crate) fn verify_p384(
+pub(crate) fn normalise_and_verify_p384(
     name: &KeyName,
     key: &P384PublicKey,
     message: &[u8],
     raw: &[u8],
 ) -> Result<P384Signature, KeyStoreError> {
-    let signature = normalise_p384(raw.try_into().map_err(|_| bad_signature_error(name))?);
-    if Verifier.verify_p384(key, message, &signature) { Ok(signature) } else { Err(bad_signature_error(name)) }
+    let signature = normalise_p384(raw.try_into().map_err(|_| report_bad_signature(name))?);
+    if Verifier.verify_p384(key, message, &signature) { Ok(signature) } else { Err(report_bad_signature(name)) }
 }
 
 pub(crate) fn verify_ml_dsa_65(
@@ -25,8 +25,8 @@ pub(crate) fn verify_ml_dsa_65(
     message: &[u8],
     raw: &[u8],
 ) -> Result<MlDsa65Signature, KeyStoreError> {
-    let signature = MlDsa65Signature::try_from(raw).map_err(|_| bad_signature_error(name))?;
-    if Verifier.verify_ml_dsa_65(key, message, &signature) { Ok(signature) } else { Err(bad_signature_error(name)) }
+    let signature = MlDsa65Signature::try_from(raw).map_err(|_| report_bad_signature(name))?;
+    if Verifier.verify_ml_dsa_65(key, message, &signature) { Ok(signature) } else { Err(report_bad_signature(name)) }
 }
 
 pub(crate) fn verify_ml_dsa_87(
@@ -35,11 +35,11 @@ pub(crate) fn verify_ml_dsa_87(
     message: &[u8],
     raw: &[u8],
 ) -> Result<MlDsa87Signature, KeyStoreError> {
-    let signature = MlDsa87Signature::try_from(raw).map_err(|_| bad_signature_error(name))?;
-    if Verifier.verify_ml_dsa_87(key, message, &signature) { Ok(signature) } else { Err(bad_signature_error(name)) }
+    let signature = MlDsa87Signature::try_from(raw).map_err(|_| report_bad_signature(name))?;
+    if Verifier.verify_ml_dsa_87(key, message, &signature) { Ok(signature) } else { Err(report_bad_signature(name)) }
 }
 
-fn bad_signature_error(name: &KeyName) -> KeyStoreError {
+fn report_bad_signature(name: &KeyName) -> KeyStoreError {
     tracing::error!(key = name.as_str(), "the key store returned a signature that does not verify; it was withheld");
     KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "signature" }
 }

@@ -73,8 +73,8 @@ impl SoftwareKey {
                 let signature = pair.sign(&SystemRandom::new(), message);
                 Some(signature.map(|s| s.as_ref().to_vec()).map_err(|_| library_error("signing")))
             }
-            Self::MlDsa65(pair) => Some(sign_pq(pair, message, MlDsa65Signature::LEN)),
-            Self::MlDsa87(pair) => Some(sign_pq(pair, message, MlDsa87Signature::LEN)),
+            Self::MlDsa65(pair) => Some(sign_with_ml_dsa(pair, message, MlDsa65Signature::LEN)),
+            Self::MlDsa87(pair) => Some(sign_with_ml_dsa(pair, message, MlDsa87Signature::LEN)),
             Self::Wrapping(_) => None,
         }
     }
@@ -147,7 +147,7 @@ fn seal(key: &LessSafeKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Key
     Ok(WrappedParts { nonce, ciphertext: &buffer }.to_bytes())
 }
 
-fn sign_pq(pair: &PqdsaKeyPair, message: &[u8], len: usize) -> Result<Vec<u8>, KeyStoreError> {
+fn sign_with_ml_dsa(pair: &PqdsaKeyPair, message: &[u8], len: usize) -> Result<Vec<u8>, KeyStoreError> {
     let mut signature = vec![0; len];
     let written = pair.sign(message, &mut signature).map_err(|_| library_error("signing"))?;
     signature.truncate(written);

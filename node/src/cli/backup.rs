@@ -9,7 +9,7 @@ use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, Output};
 use cresset_control::disk;
-use cresset_control::disk::backup::{back_up, build_backup_response, lost_journal_warning, restore_warnings};
+use cresset_control::disk::backup::{back_up, build_backup_response, describe_lost_journal, list_restore_warnings};
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::merge_backup_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
@@ -62,7 +62,7 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
     // Without a deadline: copying attachments may take hours.
     let response: BackupResponse = match client.upload_stream("/v1/backup", QueryStringBuilder::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
-            super::refuse_root(config)?;
+            super::refuse_running_as_root(config)?;
             let store = open_store(&config.hub)?;
             back_up(&store, &DataDir::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
         }
@@ -99,12 +99,12 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     let staged = StagedRestore::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
 
     // Never restore over existing data. On PostgreSQL, also take the lease that keeps other writers out.
-    let lease = check_empty_and_acquire_lease(&config.hub)?;
+    let lease = prepare_restore_target(&config.hub)?;
 
     // Put the backup in place. Parts that the hub can run without cause only warnings.
     let mut warnings = restore_keys_and_security_state(&config.hub, &data_dir, &directory, &staged)?;
     let restored = staged.commit()?;
-    warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
+    warnings.extend(list_restore_warnings(&restored, &config.hub.data_dir));
     warnings.extend(restore_attachments(config, &directory));
 
     // The restored files could name another consortium than the backup's manifest claims. This call then fails.
@@ -126,7 +126,7 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
 /// Returns the consortium id of the data directory, or else that of `--consortium`.
 fn determine_consortium(data_dir: &DataDir, arguments: &RestoreArguments) -> Result<ConsortiumId, NodeError> {
     match (data_dir.load_consortium_id(), &arguments.consortium) {
-        (Err(DataDirError::Missing { .. }), Some(argument)) => init::parse_consortium_id(argument),
+        (Err(DataDirError::Missing { .. }), Some(argument)) => init::parse_or_load_consortium_id(argument),
         (Err(DataDirError::Missing { .. }), None) => Err(NodeError::ConsortiumUnknown),
         (known, _) => Ok(known?),
     }
@@ -163,7 +163,7 @@ fn restore_keys_and_security_state(
     let fence_dir = hub.fence_dir();
 
     // The journal records what operators did, so that their actions stay in force.
-    let mut warnings = Vec::from_iter(lost_journal_warning(&fence_dir));
+    let mut warnings = Vec::from_iter(describe_lost_journal(&fence_dir));
     if let Err(error) = journal::merge_from_backup(backups, &fence_dir, &hub.data_dir) {
         warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
     }
@@ -211,7 +211,7 @@ fn has_fence_file(hub: &HubConfig) -> bool {
 
 /// Checks that the target is empty, and deletes fences that a move to PostgreSQL has outdated. If the target is
 /// PostgreSQL, also prepares it for the restore and returns its lease.
-fn check_empty_and_acquire_lease(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
+fn prepare_restore_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     let database = hub.database_dir();
     let data_keys = hub.data_keys_dir();
     let fences = hub.fence_dir();

@@ -40,21 +40,21 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
     let detectors = config.load_detectors()?;
     cresset_notify::check_key_and_certificate_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
-    let routing = config.hub.network.routing().map_err(ConfigError::from)?;
+    let routing = config.hub.network.build_routing().map_err(ConfigError::from)?;
 
     // Collect the settings to print, validating the storage and data lake sections on the way.
     let mut settings = list_settings(&config, &detectors, &routing);
-    settings.extend(check_storage_settings(&config)?);
+    settings.extend(check_and_list_storage_settings(&config)?);
 
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
     settings.extend(list_optional_services(&config));
 
     // Collect the warnings. The two `list_and_check` calls also add their sections to `settings`.
-    let mut warnings = warn_of_subject_claims(&config);
-    warnings.extend(warn_of_unlimited_assistants(&config));
+    let mut warnings = list_subject_claim_warnings(&config);
+    warnings.extend(build_assistant_audience_warning(&config));
     warnings.extend(list_and_check_sources(&config, &mut settings));
     warnings.extend(list_and_check_transfers(&config, &mut settings)?);
-    warnings.extend(warn_of_local_attachments(
+    warnings.extend(build_local_attachments_warning(
         config.hub.storage.backend,
         &config.attachments_dir(),
         &config.hub.data_dir,
@@ -70,7 +70,7 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
 }
 
 /// Checks the configured databases, and returns the storage settings to show.
-fn check_storage_settings(config: &Config) -> Result<Vec<(&'static str, String)>, NodeError> {
+fn check_and_list_storage_settings(config: &Config) -> Result<Vec<(&'static str, String)>, NodeError> {
     let databases = crate::storage::check_and_describe_databases(&config.hub)?;
     let backend = if databases.is_empty() { "embedded" } else { "postgres" };
 
@@ -84,7 +84,7 @@ fn list_optional_services(config: &Config) -> Vec<(&'static str, String)> {
     let mut settings = Vec::new();
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     settings
-        .extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.url_without_credentials()))));
+        .extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.describe_destination()))));
     if let Some(matching) = &config.matching {
         settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
     }
@@ -104,7 +104,7 @@ fn format_report(report: &ConfigCheckReport) -> String {
 }
 
 /// Warns if a hub on PostgreSQL keeps attachments in its local data directory, which a standby on another machine cannot read.
-fn warn_of_local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) -> Option<String> {
+fn build_local_attachments_warning(backend: BackendKind, attachments: &Path, data_dir: &Path) -> Option<String> {
     (backend == BackendKind::Postgres && attachments.starts_with(data_dir)).then(|| {
         format!(
             "attachments are in {}, so a standby on another machine would lack their content; set `[attachments] directory` to a \
@@ -157,7 +157,7 @@ fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> V
 }
 
 /// Warns of identity providers whose users may be able to choose the claim that selects their account.
-fn warn_of_subject_claims(config: &Config) -> Vec<String> {
+fn list_subject_claim_warnings(config: &Config) -> Vec<String> {
     let api = config.national.oidc.iter().map(|oidc| ("national", &oidc.claim));
     let console = config.console.oidc.iter().map(|oidc| ("console", &oidc.claim));
     let warning = |(section, claim): (&str, &String)| {
@@ -170,7 +170,7 @@ fn warn_of_subject_claims(config: &Config) -> Vec<String> {
 }
 
 /// Warns if an assistant that signs in at the identity provider would get a token for the whole API.
-fn warn_of_unlimited_assistants(config: &Config) -> Option<String> {
+fn build_assistant_audience_warning(config: &Config) -> Option<String> {
     if !config.national.mcp {
         return None;
     }
@@ -189,22 +189,22 @@ fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, Str
 
     // Each kind has its own configuration type. `egress` holds the settings for the outgoing connection.
     for server in &config.misp {
-        report.add_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
+        report.add_and_check_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
     }
     for feed in &config.feed {
-        report.add_server("feed", &feed.name, &feed.url, feed.egress(), feed.key_file.as_deref());
+        report.add_and_check_server("feed", &feed.name, &feed.url, feed.egress(), feed.key_file.as_deref());
     }
     for source in &config.taxii {
-        report.add_server("taxii", &source.name, &source.url, source.egress(), source.key_file.as_deref());
+        report.add_and_check_server("taxii", &source.name, &source.url, source.egress(), source.key_file.as_deref());
     }
 
     // Advisories (CSAF) and lists are plain downloads. Their URL's query could hold a secret, and is not shown.
     for source in &config.csaf {
         let url = strip_query_and_fragment(source.url.as_str());
-        report.add_server("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
+        report.add_and_check_server("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
     }
     for source in &config.list {
-        report.add_server(
+        report.add_and_check_server(
             "list",
             &source.name,
             strip_query_and_fragment(&source.url),
@@ -214,7 +214,7 @@ fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, Str
     }
 
     // Reference data, such as lists of exploited vulnerabilities.
-    report.add_catalogues(config);
+    report.add_and_check_catalogues(config);
     report.warnings
 }
 
@@ -225,7 +225,7 @@ struct SourceReport<'a> {
 }
 
 impl SourceReport<'_> {
-    fn add_server(
+    fn add_and_check_server(
         &mut self,
         kind: &'static str,
         name: &str,
@@ -248,7 +248,7 @@ impl SourceReport<'_> {
     }
 
     /// Adds the lists of exploited vulnerabilities and the reference data: first those with a URL, then the files.
-    fn add_catalogues(&mut self, config: &Config) {
+    fn add_and_check_catalogues(&mut self, config: &Config) {
         let exploited =
             config.exploited.iter().map(|list| ("exploited", &list.name, &list.url, &list.file, list.egress()));
         let reference =
@@ -257,7 +257,7 @@ impl SourceReport<'_> {
         let mut files = Vec::new();
         for (kind, name, url, file, egress) in exploited.chain(reference) {
             if let Some(url) = url {
-                self.add_server(kind, name, strip_query_and_fragment(url), egress, None);
+                self.add_and_check_server(kind, name, strip_query_and_fragment(url), egress, None);
             }
             if let Some(file) = file {
                 files.push((kind, name, file));
@@ -324,7 +324,7 @@ mod tests {
     fn a_server_is_shown_without_password_and_query() {
         let mut settings = Vec::new();
         let mut report = SourceReport { settings: &mut settings, warnings: Vec::new() };
-        report.add_server("feed", "a", "https://user:s3cr3t@feed.example/a?key=s3cr3t", EgressSettings::default(), None);
+        report.add_and_check_server("feed", "a", "https://user:s3cr3t@feed.example/a?key=s3cr3t", EgressSettings::default(), None);
 
         assert!(!report.warnings.concat().contains("s3cr3t"));
         assert_eq!(settings, [("feed", "a: https://...@feed.example/a?...".to_owned())]);
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn a_hub_on_postgresql_is_told_to_share_its_attachments() {
-        let warning = |backend, directory| warn_of_local_attachments(backend, Path::new(directory), Path::new("/data"));
+        let warning = |backend, directory| build_local_attachments_warning(backend, Path::new(directory), Path::new("/data"));
         assert!(warning(BackendKind::Postgres, "/data/attachments").unwrap().contains("[attachments] directory"));
         assert_eq!(warning(BackendKind::Postgres, "/shared"), None);
         assert_eq!(warning(BackendKind::Embedded, "/data/attachments"), None);

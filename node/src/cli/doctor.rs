@@ -49,7 +49,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.extend(check_stored_data(&config, status));
 
     // The device that holds the keys (token), the hub's membership, and whatever is about to expire.
-    checks.extend(token::check_token(&config, &data_dir));
+    checks.extend(token::check_key_store(&config, &data_dir));
     checks.extend(membership::check_membership(&data_dir, &config.hub.network.networks));
     checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
 
@@ -60,7 +60,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     }
     if let Some(status) = status {
         checks.extend(status.queued.iter().filter_map(check_deliveries));
-        checks.extend(environment::check_wire_version(status));
+        checks.extend(environment::suggest_wire_version_upgrade(status));
     }
 
     // This machine, and the systems that it serves.
@@ -84,7 +84,7 @@ fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, Client
 
     // The fence records what the hub last signed. It is checked here only if the database is local.
     if config.hub.storage.backend == BackendKind::Embedded {
-        checks.push(environment::check_fence(config));
+        checks.push(environment::check_fence_location(config));
     }
 
     // A standby waits to take over from another process, and does not serve on the hub's ports yet.
@@ -97,7 +97,7 @@ fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, Client
 /// Checks the store, its keys, and what it holds. `status` is `None` if the daemon does not answer.
 fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
     let mut checks = Vec::new();
-    checks.extend(status.and_then(environment::check_store));
+    checks.extend(status.and_then(environment::check_disk_fault));
     checks.extend(storage::check_storage(config));
     checks.extend(environment::check_data_keys(config, status));
     checks.extend(status.and_then(environment::check_pending_contributions));

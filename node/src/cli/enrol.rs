@@ -26,7 +26,7 @@ pub(crate) enum EnrolCommand {
     },
 }
 
-pub(crate) fn run(config: &Config, command: &EnrolCommand, output: Output) -> NodeCommandResult {
+pub(crate) fn run_enrol_command(config: &Config, command: &EnrolCommand, output: Output) -> NodeCommandResult {
     match command {
         EnrolCommand::Request(arguments) => request::create_keys_and_enrolment_request(config, arguments, output),
         EnrolCommand::Finish(arguments) => finish::finish_enrolment(config, arguments, output),

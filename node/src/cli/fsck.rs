@@ -26,7 +26,7 @@ use crate::{key_stores, storage};
 
 const POLL: Duration = Duration::from_millis(300);
 
-pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> NodeCommandResult {
+pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, output: Output) -> NodeCommandResult {
     if arguments.repair {
         storage::require_embedded(&config.hub, "a repair")?;
     }
@@ -37,7 +37,7 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     let report = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
         Ok(state) => poll_daemon_check(&client, state, &bar)?,
-        Err(ClientError::Unreachable { .. }) => check_stopped_hub(config, arguments, &bar)?,
+        Err(ClientError::Unreachable { .. }) => check_or_repair_stopped_hub(config, arguments, &bar)?,
         Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
@@ -68,8 +68,8 @@ fn poll_daemon_check(
 }
 
 /// Opens the store of a stopped hub and checks it. An embedded store is also repaired if the arguments say so.
-fn check_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
-    super::refuse_root(config)?;
+fn check_or_repair_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
+    super::refuse_running_as_root(config)?;
     let backend = storage::open_for_writing(&config.hub)?;
     let data_dir = DataDir::from_backend(&backend, &config.hub);
 
@@ -82,7 +82,7 @@ fn check_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressB
     // Only PostgreSQL has a lease.
     match backend.lease() {
         Some(lease) => check_postgres_store(config, lease, &scope, bar),
-        None => check_embedded_store(config, arguments, &scope, bar),
+        None => check_or_repair_embedded_store(config, arguments, &scope, bar),
     }
 }
 
@@ -102,7 +102,7 @@ fn check_postgres_store(
 }
 
 /// Checks the store in the data directory, or repairs it if the arguments say so.
-fn check_embedded_store(
+fn check_or_repair_embedded_store(
     config: &Config,
     arguments: &FsckArguments,
     scope: &StoreCheckScope<'_>,
@@ -114,7 +114,7 @@ fn check_embedded_store(
     // An embedded store is checked even if its data keys cannot be opened. The report then says why.
     let (keys, not_decrypted) = try_open_data_keys(config)?;
     let report = if arguments.repair {
-        let (store, mut repair) = scope.repair(&path, keys, &progress)?;
+        let (store, mut repair) = scope.repair_store(&path, keys, &progress)?;
         let discarded = if arguments.discard_unreadable { discard_unreadable(&store, &mut repair)? } else { 0 };
         build_repair_response(&store, &repair, discarded)
     } else {

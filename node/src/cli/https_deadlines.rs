@@ -1,7 +1,7 @@
 //! When the certificates of the HTTPS listeners expire.
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
-use cresset_control::status::deadlines::certificate_deadline;
+use cresset_control::status::deadlines::parse_certificate_deadline;
 use cresset_gateway::listener::{read_pem_certificates, self_signed_path};
 
 use crate::config::Config;
@@ -17,7 +17,7 @@ pub(super) fn read_certificate_deadlines(config: &Config) -> Vec<Deadline> {
     with_tls
         .filter_map(|(section, _, path)| {
             let chain = read_pem_certificates(path.as_ref().unwrap_or(&self_signed)).ok()?;
-            certificate_deadline(DeadlineKind::HttpsCertificate, section, chain.first()?)
+            parse_certificate_deadline(DeadlineKind::HttpsCertificate, section, chain.first()?)
         })
         .collect()
 }

@@ -35,8 +35,8 @@ struct InitReport {
     consortium: String,
 }
 
-pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> NodeCommandResult {
-    let consortium = parse_consortium_id(&arguments.consortium)?;
+pub(crate) fn run_init_command(path: &Path, arguments: &InitArguments, output: Output) -> NodeCommandResult {
+    let consortium = parse_or_load_consortium_id(&arguments.consortium)?;
     let config_written = write_example_config_if_absent(path)?;
     let config = Config::load(path)?;
     let data_dir = &config.hub.data_dir;
@@ -88,7 +88,7 @@ fn format_report(report: &InitReport) -> String {
 }
 
 /// Parses a consortium id given in hexadecimal, as digit groups, or as a file with either.
-pub(super) fn parse_consortium_id(text: &str) -> Result<ConsortiumId, NodeError> {
+pub(super) fn parse_or_load_consortium_id(text: &str) -> Result<ConsortiumId, NodeError> {
     let to_error = |source| NodeError::ConsortiumId { text: text.to_owned(), source };
     // Parse the text first, so that a file named like an id cannot substitute another id.
     let parsed = read_consortium_id(text);

@@ -45,7 +45,7 @@ pub(super) struct MigrationSummary {
     files: usize,
 }
 
-pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output) -> NodeCommandResult {
+pub(crate) fn run_migrate_command(config: &Config, arguments: &MigrateArguments, output: Output) -> NodeCommandResult {
     let lease = storage::acquire_lease(&config.hub)?;
     let migrated = migrate_hub(&config.hub, &lease, arguments.to)?;
     lease.release();
@@ -97,11 +97,11 @@ fn finish_migration(hub: &HubConfig, database: &StorageBackend, to: MigrationTar
             if let Some(keys) = software_keys {
                 keys.store_snapshot_if_changed(system_clock()())?;
             }
-            files::write_marker(hub)?;
+            files::write_migration_marker(hub)?;
         }
         MigrationTarget::Embedded => {
-            StandbyKeySync::discard_snapshot(database, hub)?;
-            files::remove_marker(hub)?;
+            StandbyKeySync::restore_and_delete_snapshot(database, hub)?;
+            files::remove_migration_marker(hub)?;
         }
     }
     Ok(())

@@ -39,7 +39,7 @@ use self::config::ConfigCommand;
 use self::enrol::EnrolCommand;
 use self::error::{NodeCommandResult, NodeError};
 use self::help::HELP;
-use self::owner::{load_config_for_writing, refuse_root};
+use self::owner::{load_config_for_writing, refuse_running_as_root};
 use crate::config::{Config, DEFAULT_PATH};
 use crate::features::Features;
 use crate::telemetry::{self, LogFormat};
@@ -47,13 +47,13 @@ use crate::telemetry::{self, LogFormat};
 /// The entry point of the `cresset` program: parses the command line, sets up logging, runs the command and returns
 /// its exit code. With `--json`, results and errors are both printed as JSON for scripts.
 pub fn main() -> ProcessExitCode {
-    let cli: Cli = cresset_cli::parse(&HELP);
+    let cli: Cli = cresset_cli::parse_arguments_or_exit(&HELP);
     telemetry::init_logging(cli.log_format, cli.verbose);
     let output = Output { json: cli.json };
 
     // Handled here and not by the argument parser, so that the version can be printed as JSON too.
     if cli.version {
-        version::run(output);
+        version::print_version(output);
         return ExitCode::Ok.into();
     }
 
@@ -62,7 +62,7 @@ pub fn main() -> ProcessExitCode {
         if cli.json {
             NodeError::NoCommand.print(true);
         } else {
-            eprintln!("{}", HELP.apply(Cli::command()).render_help());
+            eprintln!("{}", HELP.add_help_and_completions(Cli::command()).render_help());
         }
         return ExitCode::Usage.into();
     };
@@ -271,13 +271,13 @@ pub(crate) enum Command {
 fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
     let outcome = match command {
         // These work on the hub's own files and keys. They already have this crate's error type, so they return directly.
-        Command::Init(arguments) => return init::run(config, arguments, output),
+        Command::Init(arguments) => return init::run_init_command(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::validate_and_print_config(config, output),
         Command::Doctor => return doctor::run_and_print_checks(config, output),
-        Command::Enrol(command) => return enrol::run(&load_config_for_writing(config)?, command, output),
-        Command::Run(arguments) => return run::run(config, load_config_for_writing(config)?, arguments),
-        Command::Migrate(arguments) => return migrate::run(&load_config_for_writing(config)?, arguments, output),
-        Command::Signer => return signer::run(),
+        Command::Enrol(command) => return enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
+        Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
+        Command::Migrate(arguments) => return migrate::run_migrate_command(&load_config_for_writing(config)?, arguments, output),
+        Command::Signer => return signer::run_signer_process(),
         Command::Recover(arguments) => {
             return recover::recover_hub_or_request_welcome(&load_config_for_writing(config)?, arguments, output);
         }
@@ -291,9 +291,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Publish(arguments) => {
             let config = Config::load(config)?;
             let client = ControlClient::new(&config.api.socket);
-            publish::commands::run(&client, arguments, config.hub.publish.unread_text, output)
+            publish::commands::run_publish_command(&client, arguments, config.hub.publish.unread_text, output)
         }
-        Command::Alert(command) => cresset_alerts::commands::run(&new_control_client(config)?, command, output),
+        Command::Alert(command) => cresset_alerts::commands::run_alert_command(&new_control_client(config)?, command, output),
         Command::Case(command) => {
             cresset_alerts::commands::run_case_command(&new_control_client(config)?, command, output)
         }
@@ -301,7 +301,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
             cresset_alerts::commands::run_note_command(&new_control_client(config)?, command, output)
         }
         Command::Attachment(command) => {
-            cresset_attachments::commands::run(&new_control_client(config)?, command, output)
+            cresset_attachments::commands::run_attachment_command(&new_control_client(config)?, command, output)
         }
         Command::Withdraw(arguments) => {
             withdrawals::commands::withdraw(&new_control_client(config)?, arguments, output)
@@ -309,40 +309,40 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Withdrawals(arguments) => {
             withdrawals::commands::run_withdrawals_command(&new_control_client(config)?, arguments, output)
         }
-        Command::LegalHold(command) => legal_holds::commands::run(&new_control_client(config)?, command, output),
-        Command::Plan(command) => plans::commands::run(&new_control_client(config)?, command, output),
-        Command::Review(command) => review::commands::run(&new_control_client(config)?, command, output),
+        Command::LegalHold(command) => legal_holds::commands::run_legal_hold_command(&new_control_client(config)?, command, output),
+        Command::Plan(command) => plans::commands::show_or_approve_plan(&new_control_client(config)?, command, output),
+        Command::Review(command) => review::commands::run_review_command(&new_control_client(config)?, command, output),
         Command::Held => review::commands::show_held_content(&new_control_client(config)?, output),
-        Command::Marking(arguments) => marking::run(arguments, output),
+        Command::Marking(arguments) => marking::show_file_markings(arguments, output),
 
         // Finding and analysing.
-        Command::List(arguments) => list::commands::run(&new_control_client(config)?, arguments, output),
-        Command::Search(arguments) => search::commands::run(&new_control_client(config)?, arguments, output),
+        Command::List(arguments) => list::commands::list_or_follow_objects(&new_control_client(config)?, arguments, output),
+        Command::Search(arguments) => search::commands::run_search_command(&new_control_client(config)?, arguments, output),
         Command::Lookup(arguments) => {
-            cresset_analysis::commands::lookup::run(&new_control_client(config)?, arguments, output)
+            cresset_analysis::commands::lookup::run_lookup_command(&new_control_client(config)?, arguments, output)
         }
         Command::Related(arguments) => {
-            cresset_analysis::commands::related::run(&new_control_client(config)?, arguments, output)
+            cresset_analysis::commands::related::run_related_command(&new_control_client(config)?, arguments, output)
         }
         Command::Match(command) => cresset_matching::commands::run(&new_control_client(config)?, command, output),
         Command::Concerns(arguments) => {
-            cresset_constituents::commands::run(&new_control_client(config)?, arguments, output)
+            cresset_constituents::commands::run_concerns_command(&new_control_client(config)?, arguments, output)
         }
-        Command::Report(arguments) => cresset_report::commands::run(&new_control_client(config)?, arguments, output),
-        Command::History(arguments) => history::commands::run(&new_control_client(config)?, arguments, output),
-        Command::Sites(command) => sites::commands::run(&new_control_client(config)?, command, output),
-        Command::Benign(command) => benign::commands::run(&new_control_client(config)?, command, output),
+        Command::Report(arguments) => cresset_report::commands::run_report_command(&new_control_client(config)?, arguments, output),
+        Command::History(arguments) => history::commands::run_history_command(&new_control_client(config)?, arguments, output),
+        Command::Sites(command) => sites::commands::run_sites_command(&new_control_client(config)?, command, output),
+        Command::Benign(command) => benign::commands::run_benign_command(&new_control_client(config)?, command, output),
         Command::Reference(command) => {
-            cresset_analysis::commands::reference::run(&new_control_client(config)?, command, output)
+            cresset_analysis::commands::reference::run_reference_command(&new_control_client(config)?, command, output)
         }
         Command::Exploited(command) => {
-            cresset_analysis::commands::exploited::run(&new_control_client(config)?, command, output)
+            cresset_analysis::commands::exploited::run_exploited_command(&new_control_client(config)?, command, output)
         }
         Command::Show(arguments) => objects::commands::show_object(&new_control_client(config)?, arguments, output),
 
         // Operating the hub.
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
-            LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),
+            LogCommand::Fsck(arguments) => return fsck::run_fsck_command(&Config::load(config)?, arguments, output),
             LogCommand::ExportTiles(arguments) => {
                 log::static_log::export_tiles(&new_control_client(config)?, arguments, output)
             }
@@ -354,25 +354,25 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Release(command) => {
             orders::commands::run_release_command(&new_control_client(config)?, command, output)
         }
-        Command::Subject(command) => subject::commands::run(&new_control_client(config)?, command, output),
-        Command::Impact(arguments) => impact::commands::run(&new_control_client(config)?, arguments, output),
-        Command::Contacts(arguments) => contacts::commands::run(&new_control_client(config)?, arguments, output),
-        Command::Leave(arguments) => leaving::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Subject(command) => subject::commands::run_subject_command(&new_control_client(config)?, command, output),
+        Command::Impact(arguments) => impact::commands::show_impact_report(&new_control_client(config)?, arguments, output),
+        Command::Contacts(arguments) => contacts::commands::run_contacts_command(&new_control_client(config)?, arguments, output),
+        Command::Leave(arguments) => leaving::commands::run_leave_command(&new_control_client(config)?, arguments, output),
 
         // Some policy commands work offline, so the client is created only on demand.
-        Command::Policy(command) => return policy::commands::run(command, || new_control_client(config), output),
+        Command::Policy(command) => return policy::commands::run_policy_command(command, || new_control_client(config), output),
         Command::Orders => orders::commands::list_operator_actions(&new_control_client(config)?, output),
         Command::Status => status::commands::show_status(&new_control_client(config)?, output),
 
         // Accounts and connected systems.
-        Command::Account(command) => accounts::commands::run(&new_control_client(config)?, command, output),
-        Command::Console(command) => console::commands::run(&new_control_client(config)?, command, output),
-        Command::Contribution(command) => contributions::commands::run(&new_control_client(config)?, command, output),
+        Command::Account(command) => accounts::commands::run_account_command(&new_control_client(config)?, command, output),
+        Command::Console(command) => console::commands::create_sign_in_link(&new_control_client(config)?, command, output),
+        Command::Contribution(command) => contributions::commands::run_contribution_command(&new_control_client(config)?, command, output),
         Command::Notify(command) => cresset_notify::commands::run(&new_control_client(config)?, command, output),
         Command::Siem(command) => cresset_siem::commands::run(&new_control_client(config)?, command, output),
         Command::Blocklist(command) => cresset_feeds::commands::run(&new_control_client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&new_control_client(config)?, command, output),
-        Command::Transfer(command) => cresset_transfer::commands::run(&new_control_client(config)?, command, output),
+        Command::Transfer(command) => cresset_transfer::commands::run_transfer_command(&new_control_client(config)?, command, output),
         Command::Taxii(command) => cresset_taxii::commands::run(&new_control_client(config)?, command, output),
         Command::Misp(command) => cresset_misp::commands::run(&new_control_client(config)?, command, output),
         Command::Openapi => {
@@ -381,7 +381,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
 
         // Membership and audit.
         Command::Roster(RosterCommand::Import { file }) => {
-            roster::commands::import(&new_control_client(config)?, file, output)
+            roster::commands::import_officer_file(&new_control_client(config)?, file, output)
         }
         Command::Roster(RosterCommand::Consent(arguments)) => {
             roster::commands::consent_to_roster(&new_control_client(config)?, arguments, output)
@@ -389,16 +389,16 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Crl(CrlCommand::Import { file }) => {
             renewal::commands::import_revocation_list(&new_control_client(config)?, file, output)
         }
-        Command::Evidence(arguments) => log::evidence::run(&new_control_client(config)?, arguments, output),
+        Command::Evidence(arguments) => log::evidence::show_and_save_evidence(&new_control_client(config)?, arguments, output),
         Command::Gate(GateCommand::Open(arguments)) => {
-            recovery::commands::open_gate(&new_control_client(config)?, arguments, output)
+            recovery::commands::approve_signing_override(&new_control_client(config)?, arguments, output)
         }
         Command::NextGeneration(arguments) => {
             recovery::commands::request_next_generation(&new_control_client(config)?, arguments, output)
         }
         Command::Proposals => cresset_proposals::commands::run(&new_control_client(config)?, output),
-        Command::Renew(arguments) => renewal::commands::run(&new_control_client(config)?, arguments, output),
-        Command::Export(arguments) => export::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Renew(arguments) => renewal::commands::request_key_renewal(&new_control_client(config)?, arguments, output),
+        Command::Export(arguments) => export::commands::export_audit_bundle(&new_control_client(config)?, arguments, output),
     };
 
     Ok(outcome?)
@@ -414,7 +414,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_coherent() {
-        HELP.apply(Cli::command()).debug_assert();
+        HELP.add_help_and_completions(Cli::command()).debug_assert();
     }
 
     #[test]

@@ -9,11 +9,11 @@ use crate::service::user::ServiceUser;
 /// The configuration, for a command that writes to the data directory.
 pub(super) fn load_config_for_writing(path: &Path) -> Result<Config, NodeError> {
     let config = Config::load(path)?;
-    refuse_root(&config)?;
+    refuse_running_as_root(&config)?;
     Ok(config)
 }
 
-pub(super) fn refuse_root(config: &Config) -> Result<(), NodeError> {
+pub(super) fn refuse_running_as_root(config: &Config) -> Result<(), NodeError> {
     match ServiceUser::find_owner_if_root(&config.hub.data_dir) {
         Some(_) => Err(NodeError::Root(config.hub.data_dir.clone())),
         None => Ok(()),

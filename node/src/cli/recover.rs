@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use clap::Args;
 use cresset_api::{ExitCode, Output, Table, files};
-use cresset_control::disk::backup::lost_journal_warning;
+use cresset_control::disk::backup::describe_lost_journal;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
 use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
-use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
+use cresset_hub::lifecycle::renewal::connection_keys::load_authentication_keys;
 use cresset_hub::lifecycle::renewal::request::build_certificate_request;
 use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
-use cresset_hub::startup::discover_current_log;
+use cresset_hub::startup::discover_and_record_current_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_hub::state::shared_keys::StandbyKeySync;
@@ -58,12 +58,12 @@ pub(crate) fn recover_hub_or_request_welcome(
     arguments: &RecoverArguments,
     output: Output,
 ) -> NodeCommandResult {
-    let file = load_recovery_keys(&DataDir::new(&config.hub), arguments)?;
+    let file = load_and_restore_recovery_keys(&DataDir::new(&config.hub), arguments)?;
 
     // If the token cannot hold post-quantum (ML-DSA) keys, they were on the lost disk. Unless they have been
     // restored by now, this hub cannot authenticate to the others.
     let keys = key_stores::open(config)?;
-    if keys.pq_custody() == PqCustody::Software && matches!(authentication_keys(&*keys).as_deref(), Ok([])) {
+    if keys.pq_custody() == PqCustody::Software && matches!(load_authentication_keys(&*keys).as_deref(), Ok([])) {
         return Err(NodeError::SoftwareKeysMissing);
     }
 
@@ -76,7 +76,7 @@ pub(crate) fn recover_hub_or_request_welcome(
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
 
     // Look for the journal of operators' actions now, before the recovery starts the hub and writes files.
-    let lost_journal = lost_journal_warning(&config.hub.fence_dir());
+    let lost_journal = describe_lost_journal(&config.hub.fence_dir());
     let mut report = runtime.block_on(recover_from_peers(config, keys, &file, arguments))?;
     report.warnings.extend(lost_journal);
     runtime.shutdown_timeout(THREADS_DEADLINE);
@@ -89,7 +89,7 @@ pub(crate) fn recover_hub_or_request_welcome(
 }
 
 /// Reads the recovery file with its supplements, and restores the software keys in them to the data directory.
-fn load_recovery_keys(data_dir: &DataDir, arguments: &RecoverArguments) -> Result<recovery::RecoveryFile, NodeError> {
+fn load_and_restore_recovery_keys(data_dir: &DataDir, arguments: &RecoverArguments) -> Result<recovery::RecoveryFile, NodeError> {
     let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
     let mut snapshots = Vec::from_iter(file.software_keys.take());
     for path in &arguments.supplement {
@@ -158,7 +158,7 @@ fn restore_files(
     data_dir.mark_log_begun(&data_dir.load_manifest()?.value().origin)?;
 
     restore_encryption_keys(data_dir, keys, file)?;
-    install_welcome(data_dir, keys, arguments)
+    install_welcome_bundle(data_dir, keys, arguments)
 }
 
 /// Stores those encryption keys of the recovery file that the data directory lacks.
@@ -177,7 +177,7 @@ fn restore_encryption_keys(
 }
 
 /// Installs the roster and certificate of `--welcome`. It is optional if the disk still has a certificate.
-fn install_welcome(data_dir: &DataDir, keys: &dyn KeyStore, arguments: &RecoverArguments) -> Result<(), NodeError> {
+fn install_welcome_bundle(data_dir: &DataDir, keys: &dyn KeyStore, arguments: &RecoverArguments) -> Result<(), NodeError> {
     let needs_welcome = matches!(data_dir.load_certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
         return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };
@@ -216,10 +216,10 @@ async fn recover_from_peers(
         let backend = storage::open_for_writing(&config.hub)?;
         // The recovery files may hold newer keys than the copy that the database keeps for standby processes,
         // so discard that copy.
-        StandbyKeySync::discard_snapshot(&backend, &config.hub)?;
+        StandbyKeySync::restore_and_delete_snapshot(&backend, &config.hub)?;
 
         eprintln!("asking other hubs which log this hub writes now");
-        discover_current_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
+        discover_and_record_current_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
 
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {

@@ -61,7 +61,7 @@ pub(crate) struct RunArguments {
     gateway: bool,
 }
 
-pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) -> NodeCommandResult {
+pub(crate) fn run_hub_daemon(config_file: &Path, config: Config, arguments: &RunArguments) -> NodeCommandResult {
     if config.hub.storage.backend == BackendKind::Postgres {
         // A standby's disk may be new, and the key store makes its own directory but not the parents.
         DataDir::new(&config.hub).create_directories()?;

@@ -17,7 +17,7 @@ pub(super) fn build_command() -> Command {
     command
 }
 
-pub(super) fn run() -> NodeCommandResult {
+pub(super) fn run_signer_process() -> NodeCommandResult {
     ignore_stop_signals().map_err(NodeError::Runtime)?;
     match cresset_token::isolated::serve() {
         // The error was sent to the hub, which reports it.

@@ -16,7 +16,7 @@ struct VersionReport {
     suite: &'static str,
 }
 
-pub(crate) fn run(output: Output) {
+pub(crate) fn print_version(output: Output) {
     let version = VersionReport {
         version: env!("CARGO_PKG_VERSION"),
         protocol: SUPPORTED_VERSIONS.min,

@@ -52,7 +52,7 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
     log.membership
         .verify_and_apply_rosters(&RosterFile::from_bytes(&hub.signed_roster(&roster)).unwrap().rosters, log.now())
         .unwrap();
-    let listed = control.withdrawals.list(None, 10).await.unwrap();
+    let listed = control.withdrawals.refresh_receipts_and_list(None, 10).await.unwrap();
     let reasons: Vec<_> = listed.own[0].hubs.iter().map(|hub| hub.undelivered).collect();
     assert_eq!(reasons, [Some(UndeliveredReason::Blocked), Some(UndeliveredReason::Suspended)]);
     assert!(
@@ -77,5 +77,5 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
             EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "resolved".into() },
         )
         .unwrap();
-    assert_eq!(control.withdrawals.list(None, 10).await.unwrap().own[0].hubs[0].undelivered, None);
+    assert_eq!(control.withdrawals.refresh_receipts_and_list(None, 10).await.unwrap().own[0].hubs[0].undelivered, None);
 }

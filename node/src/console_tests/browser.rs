@@ -94,7 +94,7 @@ impl Bench {
         let id = self.account(kind, rights).id;
         let link = self.console.issue_sign_in_link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
         let form = [("code", link.split_once("code=").unwrap().1)];
-        Browser::sign_in(id, self.console.router(), "/signin/link", &form).await
+        Browser::sign_in(id, self.console.build_router(), "/signin/link", &form).await
     }
 
     /// Creates a publisher's account and signs in with a client certificate.
@@ -102,17 +102,17 @@ impl Bench {
         let id = self.account(AccountKind::Person, &[TestPermission::Publishes]).id;
         let certificate = rcgen::generate_simple_self_signed(["staff.example".to_owned()]).unwrap().cert;
         let key = spki_digest(certificate.der()).unwrap();
-        self.context.accounts.change(&id, |account| account.certificate = Some(key)).unwrap();
+        self.context.accounts.update_account(&id, |account| account.certificate = Some(key)).unwrap();
         let mut tls = TlsInfo::default();
         tls.peer_certificates.push(certificate.der().to_vec());
-        Browser::sign_in(id, self.console.router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[]).await
+        Browser::sign_in(id, self.console.build_router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[]).await
     }
 
     /// Creates a publisher's account and signs in through [`super::provider`].
     pub(super) async fn by_oidc(&self, subject: &str) -> Browser {
         let id = self.account(AccountKind::Person, &[TestPermission::Publishes]).id;
-        self.context.accounts.change(&id, |account| account.subject = Some(subject.to_owned())).unwrap();
-        let mut browser = Browser::new(id, self.console.router());
+        self.context.accounts.update_account(&id, |account| account.subject = Some(subject.to_owned())).unwrap();
+        let mut browser = Browser::new(id, self.console.build_router());
         let redirect = browser.get("/signin/oidc").await;
         browser.keep_cookie(&redirect);
         let [state, nonce] = ["&state=", "&nonce="].map(|name| between(redirect.header("location"), name, '&'));

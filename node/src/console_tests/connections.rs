@@ -56,7 +56,7 @@ async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
     page_with(&person, "Not used yet").await;
 
     let stop = CancellationToken::new();
-    let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(gateway.clone().run_background_work(stop.clone()));
     let pages = [page_with(&person, "Failing").await, person.get("/health").await.text()];
     assert!(pages[0].contains("vendor<small>CSAF, pull</small>"), "{}", pages[0]);
     for page in pages {
@@ -83,7 +83,7 @@ async fn a_transfer_without_its_partner_shows_with_the_cause() {
     node.control.status.targets.register(&(transfers.clone() as Arc<dyn HubFeature>));
 
     let stop = CancellationToken::new();
-    let running = cresset_tasks::spawn(transfers.run(stop.clone()));
+    let running = cresset_tasks::spawn(transfers.run_background_work(stop.clone()));
     assert!(page_with(&person, "Failing").await.contains("north<small>Transfer, pull</small>"));
     let page = fixture::Browser::signed_in(pages, &bench.context, &person.account).get("/transfers").await.text();
     assert!(page.contains("north<small>Incoming</small>") && page.contains("no partner <code>north</code>"), "{page}");

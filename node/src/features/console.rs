@@ -18,10 +18,10 @@ impl Features {
         config: &Config,
         folder: StateDirectory,
     ) -> Result<Option<Arc<Console>>, OpenError> {
-        config.check_same_provider()?;
+        config.check_same_oidc_provider()?;
         let hub = &self.context.hub;
         let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
-        let Some(listener) = server::bind(&config.console, folder, &domain, hub.now())? else {
+        let Some(listener) = server::bind_listener(&config.console, folder, &domain, hub.now())? else {
             return Ok(None);
         };
         node.control.status.https_certificates.console.get_or_init(|| listener.server_certificate());

@@ -161,18 +161,18 @@ impl Features {
     /// The OpenAPI description of the HTTPS API. Needs no running node.
     pub(crate) fn describe_api() -> OpenApi {
         cresset_gateway::build_openapi_description([
-            MispGateway::describe(),
+            MispGateway::build_openapi_description(),
             TaxiiGateway::openapi_description(),
             CsafGateway::describe(),
             IntelMqGateway::describe(),
             McpGateway::describe(),
             AlertService::describe_api(),
             ExploitedGateway::describe_api(),
-            ReportService::describe(),
+            ReportService::build_openapi(),
             FeedsGateway::openapi_description(),
             ConcernService::describe_api(),
             AnalysisGateway::describe_api(),
-            AttachmentRoutes::describe(),
+            AttachmentRoutes::build_openapi(),
             ProposalService::describe(),
         ])
     }

@@ -12,7 +12,7 @@ use super::values::{Labels, saturate_to_i64};
 /// Adds the Prometheus metrics for transfers, which carry objects to or from another consortium as numbered files.
 /// Each configured transfer gets series labelled with its name and direction. The registry is built anew for each
 /// scrape, so counters start at zero and are raised to the totals in `status`.
-pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatus) {
+pub(super) fn register_transfer_metrics(registry: &mut Registry, status: &TransferStatus) {
     let [files, objects, withdrawals, skipped] = std::array::from_fn(|_| Family::<Labels, Counter>::default());
     let [last_file, missing, set_aside] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
 
@@ -82,7 +82,7 @@ mod tests {
         (import.target.name, import.totals.objects) = ("north".into(), 5);
         let mut registry = Registry::default();
         let mut text = String::new();
-        register_transfers(&mut registry, &TransferStatus { incoming: vec![import], ..TransferStatus::default() });
+        register_transfer_metrics(&mut registry, &TransferStatus { incoming: vec![import], ..TransferStatus::default() });
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
         for line in [
             r#"transfer_objects_total{name="north",direction="in"} 5"#,

@@ -49,7 +49,7 @@ pub(crate) fn marker_path(config: &HubConfig) -> PathBuf {
     config.data_dir.join(MARKER)
 }
 
-pub(crate) fn write_marker(config: &HubConfig) -> Result<(), DataDirError> {
+pub(crate) fn write_migration_marker(config: &HubConfig) -> Result<(), DataDirError> {
     if marker_path(config).exists() {
         return Ok(());
     }
@@ -57,7 +57,7 @@ pub(crate) fn write_marker(config: &HubConfig) -> Result<(), DataDirError> {
     data_dir::write_atomically(&marker_path(config), MARKER_TEXT)
 }
 
-pub(crate) fn remove_marker(config: &HubConfig) -> Result<(), DataDirError> {
+pub(crate) fn remove_migration_marker(config: &HubConfig) -> Result<(), DataDirError> {
     StateDirectory::from(&config.data_dir).remove(MARKER)
 }
 
@@ -86,11 +86,11 @@ pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) ->
 pub(super) fn move_into_empty_database(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
     require_same_hub(config, database)?;
     if has_hub_manifest(config, database)? || marker_path(config).exists() {
-        return Ok(write_marker(config)?);
+        return Ok(write_migration_marker(config)?);
     }
     let files = StateFileSet::load(config, &StorageBackend::Embedded)?;
-    files.write(config, database)?;
-    write_marker(config)?;
+    files.write_and_verify(config, database)?;
+    write_migration_marker(config)?;
     files.remove(config, &StorageBackend::Embedded)
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn move_files(
     }
     let files = StateFileSet::load(config, source)?;
     StateFileSet::load(config, target)?.remove(config, target)?;
-    files.write(config, target)?;
+    files.write_and_verify(config, target)?;
     files.remove(config, source)?;
     Ok(files.0.len())
 }
@@ -165,7 +165,7 @@ impl StateFileSet {
         Ok(Self(files))
     }
 
-    fn write(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
+    fn write_and_verify(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
         self.for_each_file(config, backend, |folder, name, content| {
             data_dir::create_private_directory(folder.directory())?;
             Ok(folder.write(name, content)?)

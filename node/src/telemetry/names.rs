@@ -22,10 +22,10 @@ pub(crate) fn register_hub_names(roster: &VerifiedRoster) {
 
 /// Adds a field `FIELD_name` for each field whose value is a known id.
 pub(super) fn add_hub_names(line: &str) -> String {
-    add_names_from(&NAMES.read(), line)
+    append_hub_name_fields(&NAMES.read(), line)
 }
 
-fn add_names_from(names: &HubNamesById, line: &str) -> String {
+fn append_hub_name_fields(names: &HubNamesById, line: &str) -> String {
     match line.strip_suffix('}') {
         Some(object) if line.starts_with('{') => add_names_to_json(names, object),
         _ => add_names_to_text(names, line),
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     fn annotated(line: &str) -> String {
-        add_names_from(&[("c8cb".to_owned(), "hub-ee.example".to_owned())].into(), line)
+        append_hub_name_fields(&[("c8cb".to_owned(), "hub-ee.example".to_owned())].into(), line)
     }
 
     #[test]

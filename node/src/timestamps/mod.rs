@@ -49,7 +49,7 @@ const fn default_interval_s() -> u64 {
 impl TimestampConfig {
     /// Validates the settings. Nothing is sent yet.
     pub(crate) fn build_client(&self) -> Result<AuthorityClient, OutboundError> {
-        let remote = OutboundClient::for_signed_responses(&self.url, &self.egress())?;
+        let remote = OutboundClient::new_allowing_plain_http(&self.url, &self.egress())?;
         Ok(AuthorityClient { remote, every: self.every.max(1) })
     }
 }

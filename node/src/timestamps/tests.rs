@@ -71,9 +71,9 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let timestamper =
         Arc::new(Timestamper::new(authority(), log.clone(), log.store().clone(), control.status.timestamps.clone()));
     let stop = CancellationToken::new();
-    let task = cresset_tasks::spawn(timestamper.clone().run(stop.clone()));
+    let task = cresset_tasks::spawn(timestamper.clone().run_background_work(stop.clone()));
     until("the target's error", || {
-        timestamper.targets()[0].error.as_ref().is_some_and(|it| it.message.contains("503"))
+        timestamper.connector_statuses()[0].error.as_ref().is_some_and(|it| it.message.contains("503"))
     })
     .await;
     until("the failure", || metrics().contains("\ncresset_time_stamps_failing 1\n")).await;
@@ -81,7 +81,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
 
     *behaviour.lock() = Behaviour::Stamps;
     until("a token", || !metrics().contains("\ncresset_last_time_stamp_timestamp_seconds 0\n")).await;
-    until("the recovery", || timestamper.targets()[0].error.is_none()).await;
+    until("the recovery", || timestamper.connector_statuses()[0].error.is_none()).await;
     stop.cancel();
     task.await.unwrap();
     assert!(metrics().contains("\ncresset_time_stamps_failing 0\n"));
@@ -89,7 +89,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let bundle = directory.path().join("bundle");
     let request =
         cresset_control::export::types::ExportRequest { directory: bundle.display().to_string(), ..Default::default() };
-    control.export.export(request).await.unwrap();
+    control.export.export_bundle(request).await.unwrap();
     let path = stored().remove(0);
     let (_, size) = cresset_timestamp::parse_path(&path).unwrap();
     let note = std::fs::read_to_string(bundle.join(format!("logs/{}/checkpoints/{:015}", log.id, size.0))).unwrap();

@@ -64,7 +64,7 @@ enum RoleArgument {
 
 pub(crate) fn run_associate_command(command: &AssociateCommand) -> Result<CommandReport> {
     match command {
-        AssociateCommand::Request(arguments) => create_request(arguments),
+        AssociateCommand::Request(arguments) => create_key_and_join_request(arguments),
         AssociateCommand::Open(arguments) => open::decrypt_and_list_contacts(arguments),
         AssociateCommand::Openings(arguments) => openings::decrypt_backups_into_bundle(arguments),
     }
@@ -73,8 +73,8 @@ pub(crate) fn run_associate_command(command: &AssociateCommand) -> Result<Comman
 /// Writes the application of an associate: a body, such as an auditor, that joins the consortium without running a
 /// hub. The file states who applies and the public key to which hubs should encrypt data for it. Returns the text
 /// and JSON to print, with the digest by which the consortium's officers confirm that the file is genuine.
-fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
-    let consortium = membership::parse_id(&arguments.consortium)?;
+fn create_key_and_join_request(arguments: &RequestArguments) -> Result<CommandReport> {
+    let consortium = membership::parse_or_read_consortium_id(&arguments.consortium)?;
     let jurisdiction_error = |_| PkiError::bad_value("jurisdiction (two letters)", &arguments.jurisdiction);
     let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(jurisdiction_error)?;
 
@@ -111,7 +111,7 @@ pub(crate) fn describe_request(checked: &CheckedAssociate) -> Vec<String> {
         format!("Request of `{}` to join without a hub, as {}", request.name, request.role.word()),
         format!("  digest          {}", HEXLOWER.encode(checked.digest())),
         format!("  may read        {}", request.role.rights()),
-        format!("  jurisdiction    {}", cresset_cli::country::describe(request.jurisdiction.as_str())),
+        format!("  jurisdiction    {}", cresset_cli::country::describe_code(request.jurisdiction.as_str())),
         format!("  made            {}", clock::format_time(request.created)),
     ];
     let evidence = request.evidence.iter();

@@ -44,7 +44,7 @@ cresset_protocol::states! {
 }
 
 impl CeremonyRound {
-    pub(super) fn describe_output(self) -> &'static str {
+    pub(super) fn missing_output_phrase(self) -> &'static str {
         match self {
             Self::Keys => "keys are",
             Self::Draft => "certificates and version 0 are",
@@ -77,7 +77,7 @@ impl CeremonyDirectory {
 
     /// Creates and stores a step. An existing step is kept if the same keys signed it, so that an interrupted ceremony can resume.
     /// A step signed with other keys is an error.
-    pub(super) fn create_step_if_missing(
+    pub(super) fn create_or_verify_own_step(
         &self,
         role: &str,
         round: CeremonyRound,
@@ -159,7 +159,7 @@ impl CeremonyDirectory {
     fn read_steps(&self, roles: &[&str], round: CeremonyRound) -> Result<Vec<SignedCeremonyStep>> {
         let missing = self.find_missing_roles(roles, round);
         if !missing.is_empty() {
-            return Err(CeremonyError::Missing { what: round.describe_output(), who: missing }.into());
+            return Err(CeremonyError::Missing { what: round.missing_output_phrase(), who: missing }.into());
         }
         roles.iter().map(|role| self.read_step(&self.step_path(role, round))).collect()
     }

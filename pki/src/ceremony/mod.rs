@@ -186,7 +186,7 @@ fn report_founded(folder: &CeremonyDirectory, ceremony: &CompletedCeremony) -> C
         "Give the consortium id to every hub over a second channel; all other files are verified against it."
             .to_owned(),
     );
-    CommandReport::new(lines, to_json(ceremony, &folder.path))
+    CommandReport::new(lines, ceremony_to_json(ceremony, &folder.path))
 }
 
 fn verify_transcript(arguments: &VerifyArguments) -> Result<CommandReport> {
@@ -197,23 +197,23 @@ fn verify_transcript(arguments: &VerifyArguments) -> Result<CommandReport> {
     lines.push(format!("Every step verifies. Transcript {}", display::format_digest(&founded.head)));
     match &arguments.consortium {
         Some(text) => {
-            membership::check_consortium(&membership::parse_id(text)?, &found)?;
+            membership::check_consortium(&membership::parse_or_read_consortium_id(text)?, &found)?;
             lines.push(format!("It founded consortium {found}, the one you named."));
         }
         None => lines.push(format!("It founded consortium {found}: compare that with the id that you were given.")),
     }
-    Ok(CommandReport::new(lines, to_json(&founded, &arguments.transcript)))
+    Ok(CommandReport::new(lines, ceremony_to_json(&founded, &arguments.transcript)))
 }
 
 fn show_consortium_id(arguments: &IdArguments) -> Result<CommandReport> {
-    let id = membership::parse_id(&arguments.consortium)?;
+    let id = membership::parse_or_read_consortium_id(&arguments.consortium)?;
     let mut lines = vec![id.to_string(), String::new()];
     lines.extend(display::format_spoken_id(&id));
     lines.extend(display::render_qr_code(&id, display::QrBackground::Terminal));
     Ok(CommandReport::new(lines, json!({ "consortium": id.to_string(), "spoken": spoken_groups(&id) })))
 }
 
-fn to_json(founded: &CompletedCeremony, place: &Path) -> serde_json::Value {
+fn ceremony_to_json(founded: &CompletedCeremony, place: &Path) -> serde_json::Value {
     let body = &founded.draft.body;
     json!({
         "consortium": founded.draft.consortium().to_string(), "name": body.name,

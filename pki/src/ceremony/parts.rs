@@ -174,7 +174,7 @@ impl FoundingParts {
     fn verify_signature_steps(&self, keys: &CeremonyKeys, draft: &CeremonyDraft) -> Result<()> {
         for officer in &keys.officers {
             if let Some(signature) = self.steps.get(&(CeremonyRound::Signature, officer.role.clone())) {
-                signature.decode_expected(&officer.role, &draft.head)?;
+                signature.decode_checking_role_and_predecessor(&officer.role, &draft.head)?;
                 signature.check_signature(&officer.role, &StepSigner::Officer(officer.keys.clone()))?;
             }
         }
@@ -184,7 +184,7 @@ impl FoundingParts {
     /// Checks that each step of the first round is signed with the keys that it announces.
     fn verify_key_steps(&self, plan: &CeremonyPlan) -> Result<()> {
         for ((_, role), step) in self.steps.iter().filter(|((round, _), _)| *round == CeremonyRound::Keys) {
-            let signer = match step.decode_expected(role, &plan.initial_digest())?.act {
+            let signer = match step.decode_checking_role_and_predecessor(role, &plan.initial_digest())?.act {
                 CeremonyAction::OfficerKeys(officer) if role != ISSUING => StepSigner::Officer(officer.keys),
                 CeremonyAction::IssuingKey(key) if role == ISSUING => StepSigner::Authority(key),
                 _ => return Err(CeremonyError::Act(role.clone()).into()),
@@ -201,7 +201,7 @@ impl FoundingParts {
         }
 
         let missing = planned_steps(plan).into_iter().filter(|key| key.0 == round && !self.steps.contains_key(key));
-        Err(CeremonyError::Missing { what: round.describe_output(), who: missing.map(|(_, role)| role).collect() }
+        Err(CeremonyError::Missing { what: round.missing_output_phrase(), who: missing.map(|(_, role)| role).collect() }
             .into())
     }
 }

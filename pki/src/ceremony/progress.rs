@@ -24,7 +24,7 @@ pub(crate) struct CeremonyProgress {
 /// `None` if the folder holds no plan.
 pub(crate) fn load_progress(path: &Path) -> Result<Option<CeremonyProgress>> {
     Ok(open_if_planned(path)?.map(|folder| CeremonyProgress {
-        waiting: folder.find_incomplete_round().map(|(round, roles)| (round.describe_output(), roles)),
+        waiting: folder.find_incomplete_round().map(|(round, roles)| (round.missing_output_phrase(), roles)),
         is_first_step: folder.find_incomplete_round().is_some_and(|(round, _)| round < CeremonyRound::Signature),
         has_renewal: folder.plan.renewal.is_some(),
         name: folder.plan.name,
@@ -47,7 +47,7 @@ pub(crate) fn run_due_steps(path: &Path, role: &str, holder: &Keyholder) -> Resu
 
     match role {
         ISSUING => run_issuing_steps(&folder, holder)?,
-        ROOT if has_reached(&folder, CeremonyRound::Draft) => run_root_steps(&folder, holder)?,
+        ROOT if has_reached_round(&folder, CeremonyRound::Draft) => run_root_steps(&folder, holder)?,
         _ if folder.plan.officers.iter().any(|officer| officer == role) => run_officer_steps(&folder, holder)?,
         _ => {}
     }
@@ -58,7 +58,7 @@ pub(crate) fn run_due_steps(path: &Path, role: &str, holder: &Keyholder) -> Resu
 
 fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
     turns::create_issuing_key(folder, holder)?;
-    if has_reached(folder, CeremonyRound::Signature) {
+    if has_reached_round(folder, CeremonyRound::Signature) {
         display::describe_draft(&folder.load_draft()?).iter().for_each(|line| eprintln!("{line}"));
         eprintln!("This certifies your key. The officers must see the same.");
     }
@@ -76,7 +76,7 @@ fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> 
 
 fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
     turns::create_officer_keys(folder, holder)?;
-    if !has_reached(folder, CeremonyRound::Signature) {
+    if !has_reached_round(folder, CeremonyRound::Signature) {
         return Ok(());
     }
 
@@ -90,7 +90,7 @@ fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<(
 }
 
 /// Whether all rounds before `round` are complete.
-fn has_reached(folder: &CeremonyDirectory, round: CeremonyRound) -> bool {
+fn has_reached_round(folder: &CeremonyDirectory, round: CeremonyRound) -> bool {
     folder.find_incomplete_round().is_none_or(|(incomplete_round, _)| incomplete_round >= round)
 }
 

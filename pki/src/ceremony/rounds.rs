@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::plan::{CeremonyPlan, ISSUING, ROOT};
 use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, digest_after_round};
-use crate::certificate::{check_issued, parse, public_key};
+use crate::certificate::{verify_issuer_and_validity, parse, public_key};
 use crate::error::CeremonyError;
 
 /// Every officer and the issuing CA have made their keys.
@@ -50,7 +50,7 @@ impl CeremonyKeys {
         }
 
         // The same holds for the CA's step, which must announce a CA key and nothing else.
-        let CeremonyAction::IssuingKey(issuing_key) = issuing_step.decode_expected(ISSUING, &plan_digest)?.act else {
+        let CeremonyAction::IssuingKey(issuing_key) = issuing_step.decode_checking_role_and_predecessor(ISSUING, &plan_digest)?.act else {
             return Err(CeremonyError::Act(ISSUING.to_owned()));
         };
         issuing_step.check_signature(ISSUING, &StepSigner::Authority(issuing_key.clone()))?;
@@ -61,7 +61,7 @@ impl CeremonyKeys {
     }
 
     /// Encodes version 0 together with the plan's choice of renewal.
-    pub(super) fn encode(&self, body: &RosterBody) -> Result<Vec<u8>, CeremonyError> {
+    pub(super) fn encode_roster_body(&self, body: &RosterBody) -> Result<Vec<u8>, CeremonyError> {
         let mut extensions = RosterExtensions::default();
         extensions.renewal.clone_from(&self.plan.renewal);
         Ok(extensions.append_to(&codec::encode(body))?)
@@ -97,7 +97,7 @@ fn check_officer_step(
     step: &SignedCeremonyStep,
     plan_digest: &TranscriptDigest,
 ) -> Result<Officer, CeremonyError> {
-    let CeremonyAction::OfficerKeys(officer) = step.decode_expected(role, plan_digest)?.act else {
+    let CeremonyAction::OfficerKeys(officer) = step.decode_checking_role_and_predecessor(role, plan_digest)?.act else {
         return Err(CeremonyError::Act(role.to_owned()));
     };
     if officer.role != role {
@@ -120,7 +120,7 @@ pub(super) struct CeremonyDraft {
 impl CeremonyDraft {
     /// Checks the second round: the root's signature, both certificates, and that version 0 is exactly as planned.
     pub(super) fn verify_draft_round(keys: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
-        let step_body = step.decode_expected(ROOT, &keys.head)?;
+        let step_body = step.decode_checking_role_and_predecessor(ROOT, &keys.head)?;
         let CeremonyAction::Draft { root, issuing, body: bytes } = step_body.act else {
             return Err(CeremonyError::Act(ROOT.to_owned()));
         };
@@ -128,15 +128,15 @@ impl CeremonyDraft {
         let root_certificate = parse(&root.0)?;
         let issuing_certificate = parse(&issuing.0)?;
         step.check_signature(ROOT, &StepSigner::Authority(public_key(&root_certificate)?))?;
-        check_issued(&root_certificate, &root_certificate, step_body.at)?;
-        check_issued(&issuing_certificate, &root_certificate, step_body.at)?;
+        verify_issuer_and_validity(&root_certificate, &root_certificate, step_body.at)?;
+        verify_issuer_and_validity(&issuing_certificate, &root_certificate, step_body.at)?;
         if public_key(&issuing_certificate)? != keys.issuing {
             return Err(CeremonyError::OtherIssuingKey);
         }
 
         let body: RosterBody = codec::decode(&bytes, ROSTER_BYTES_MAX)?;
         check_body(&body)?;
-        if keys.encode(&keys.build_roster_body(&root.0, body.nonce, body.issued))? != bytes {
+        if keys.encode_roster_body(&keys.build_roster_body(&root.0, body.nonce, body.issued))? != bytes {
             return Err(CeremonyError::NotAsPlanned);
         }
         Ok(Self { head: digest_after_round(&keys.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })
@@ -168,7 +168,7 @@ impl CompletedCeremony {
         let mut signatures = Vec::new();
         for (officer, step) in draft.body.officers.iter().zip(steps) {
             let role = &officer.role;
-            let CeremonyAction::RosterSignature(given) = step.decode_expected(role, &draft.head)?.act else {
+            let CeremonyAction::RosterSignature(given) = step.decode_checking_role_and_predecessor(role, &draft.head)?.act else {
                 return Err(CeremonyError::Act(role.clone()));
             };
             step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;

@@ -95,18 +95,18 @@ impl StepBody {
         domain::CEREMONY.message(&[&codec::encode(self)])
     }
 
-    pub(super) fn signed_by_officer(&self, signatures: OfficerSignatures) -> SignedCeremonyStep {
+    pub(super) fn attach_officer_signatures(&self, signatures: OfficerSignatures) -> SignedCeremonyStep {
         SignedCeremonyStep { body: codec::encode(self), p384: signatures.p384, ml_dsa_87: Some(signatures.ml_dsa_87) }
     }
 
-    pub(super) fn signed_by_authority(&self, signature: P384Signature) -> SignedCeremonyStep {
+    pub(super) fn attach_authority_signature(&self, signature: P384Signature) -> SignedCeremonyStep {
         SignedCeremonyStep { body: codec::encode(self), p384: signature, ml_dsa_87: None }
     }
 }
 
 impl SignedCeremonyStep {
     /// Decodes the body and checks its role and preceding digest. The caller must check the signature.
-    pub(super) fn decode_expected(&self, role: &str, before: &TranscriptDigest) -> Result<StepBody, CeremonyError> {
+    pub(super) fn decode_checking_role_and_predecessor(&self, role: &str, before: &TranscriptDigest) -> Result<StepBody, CeremonyError> {
         let body = self.decode_unverified()?;
         if body.role != role {
             return Err(CeremonyError::Role { expected: role.to_owned(), found: body.role });

@@ -26,7 +26,7 @@ pub(super) fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder
         let act = CeremonyAction::OfficerKeys(officer::ensure_keys(holder)?);
         sign_as_officer(holder, &StepBody::new(folder.plan.initial_digest(), role, act))
     };
-    folder.create_step_if_missing(role, CeremonyRound::Keys, || officer_signer(holder), make)
+    folder.create_or_verify_own_step(role, CeremonyRound::Keys, || load_officer_signer(holder), make)
 }
 
 pub(super) fn create_issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
@@ -35,14 +35,14 @@ pub(super) fn create_issuing_key(folder: &CeremonyDirectory, holder: &Keyholder)
         let act = CeremonyAction::IssuingKey(key.public_key().clone());
         sign_as_authority(holder, ISSUING_KEY, &StepBody::new(folder.plan.initial_digest(), ISSUING, act))
     };
-    folder.create_step_if_missing(ISSUING, CeremonyRound::Keys, || authority_signer(holder, ISSUING_KEY), make)
+    folder.create_or_verify_own_step(ISSUING, CeremonyRound::Keys, || load_authority_signer(holder, ISSUING_KEY), make)
 }
 
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
 pub(super) fn create_root_and_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let founding_keys = folder.load_keys()?;
     let make_step = || create_draft_step(&founding_keys, holder);
-    folder.create_step_if_missing(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
+    folder.create_or_verify_own_step(ROOT, CeremonyRound::Draft, || load_authority_signer(holder, ROOT_KEY), make_step)
 }
 
 /// Creates the root key, both CA certificates and roster version 0, and signs them as the root's step.
@@ -54,7 +54,7 @@ fn create_draft_step(founding_keys: &CeremonyKeys, holder: &Keyholder) -> Result
 
     let roster = founding_keys.build_roster_body(&root, random_bytes()?, now);
     check_body(&roster)?;
-    let body = founding_keys.encode(&roster)?;
+    let body = founding_keys.encode_roster_body(&roster)?;
     let act = CeremonyAction::Draft { root: CertificateDer(root), issuing: CertificateDer(issuing), body };
 
     // Verify the step as the officers will, so that an invalid one is never written.
@@ -76,25 +76,25 @@ pub(super) fn sign_draft_and_save_id(
             officer::record_and_sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
         sign_as_officer(holder, &StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures)))
     };
-    let path = folder.create_step_if_missing(role, CeremonyRound::Signature, || officer_signer(holder), make)?;
+    let path = folder.create_or_verify_own_step(role, CeremonyRound::Signature, || load_officer_signer(holder), make)?;
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
     Ok(path)
 }
 
-fn officer_signer(holder: &Keyholder) -> Result<StepSigner> {
+fn load_officer_signer(holder: &Keyholder) -> Result<StepSigner> {
     Ok(StepSigner::Officer(officer::load_public_keys(holder)?))
 }
 
-fn authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner> {
+fn load_authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner> {
     Ok(StepSigner::Authority(AuthorityKey::open(holder.get_or_open_key_store()?, name)?.public_key().clone()))
 }
 
 fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremonyStep> {
-    Ok(step.signed_by_officer(officer::sign(holder, &step.signing_bytes())?))
+    Ok(step.attach_officer_signatures(officer::sign(holder, &step.signing_bytes())?))
 }
 
 fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep> {
-    Ok(step.signed_by_authority(holder.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
+    Ok(step.attach_authority_signature(holder.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
 }
 
 #[cfg(test)]
@@ -133,7 +133,7 @@ mod tests {
             let act = CeremonyAction::Draft {
                 root: CertificateDer(certificate.clone()),
                 issuing,
-                body: seated.encode(&body).unwrap(),
+                body: seated.encode_roster_body(&body).unwrap(),
             };
             let step = sign_as_authority(&root, ROOT_KEY, &StepBody::new(seated.head, ROOT, act)).unwrap();
             CeremonyDraft::verify_draft_round(&seated, &step).err()

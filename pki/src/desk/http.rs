@@ -74,19 +74,19 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
 }
 
 async fn handle_status(State(server): State<Server>, client: Client) -> Response {
-    server.respond(client, "application/json", |service| Ok(service.encode_status())).await
+    server.run_task_and_respond(client, "application/json", |service| Ok(service.encode_status())).await
 }
 
 async fn handle_revocation_list(State(server): State<Server>, client: Client) -> Response {
-    server.respond(client, "application/pkix-crl", IssuingService::load_or_reissue_crl).await
+    server.run_task_and_respond(client, "application/pkix-crl", IssuingService::load_or_reissue_crl).await
 }
 
 async fn handle_roster_upload(State(server): State<Server>, client: Client, body: Body) -> Response {
     let Ok(Ok(_upload)) = tokio::time::timeout(QUEUE_TIMEOUT, server.uploads.clone().acquire_owned()).await else {
-        return error_response(&PkiError::Busy, client);
+        return log_and_build_error_response(&PkiError::Busy, client);
     };
     let accept = |service: &IssuingService, file: &[u8]| service.accept_rosters(file).map(|()| Vec::new());
-    server.respond_to_body(client, body, ROSTER_FRAME_BYTES_MAX, accept).await
+    server.read_body_and_respond(client, body, ROSTER_FRAME_BYTES_MAX, accept).await
 }
 
 async fn handle_roster_download(
@@ -95,21 +95,21 @@ async fn handle_roster_download(
     Path(version): Path<u64>,
     body: Body,
 ) -> Response {
-    let read = move |service: &IssuingService, request: &[u8]| service.encode_rosters(RosterVersion(version), request);
-    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, read).await
+    let read = move |service: &IssuingService, request: &[u8]| service.authenticate_and_encode_rosters(RosterVersion(version), request);
+    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, read).await
 }
 
 async fn handle_certificate(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_certificates).await
+    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_certificates).await
 }
 
 async fn handle_welcome(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_welcome).await
+    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_welcome).await
 }
 
 impl Server {
     /// Reads the body first, so that a slow client holds no worker. The connection's lifetime limits the wait.
-    async fn respond_to_body(
+    async fn read_body_and_respond(
         &self,
         client: Client,
         body: Body,
@@ -120,17 +120,17 @@ impl Server {
             let message = format!("the request is truncated or larger than {bytes_max} bytes");
             return (StatusCode::BAD_REQUEST, message).into_response();
         };
-        self.respond(client, CBOR, move |service| task(service, &body)).await
+        self.run_task_and_respond(client, CBOR, move |service| task(service, &body)).await
     }
 
-    async fn respond(
+    async fn run_task_and_respond(
         &self,
         client: Client,
         content_type: &'static str,
         task: impl FnOnce(&IssuingService) -> Result<Vec<u8>> + Send + 'static,
     ) -> Response {
         let Ok(Ok(worker)) = tokio::time::timeout(QUEUE_TIMEOUT, self.workers.clone().acquire_owned()).await else {
-            return error_response(&PkiError::Busy, client);
+            return log_and_build_error_response(&PkiError::Busy, client);
         };
         let service = self.service.clone();
         let run = move || {
@@ -139,13 +139,13 @@ impl Server {
         };
         match cresset_tasks::spawn_blocking(run).await.unwrap_or(Err(PkiError::Busy)) {
             Ok(body) => ([(header::CONTENT_TYPE, content_type)], body).into_response(),
-            Err(error) => error_response(&error, client),
+            Err(error) => log_and_build_error_response(&error, client),
         }
     }
 }
 
 /// Maps an error to a response without revealing internal errors.
-fn error_response(error: &PkiError, ConnectInfo(from): Client) -> Response {
+fn log_and_build_error_response(error: &PkiError, ConnectInfo(from): Client) -> Response {
     tracing::warn!(%from, %error, "request rejected");
     match error {
         PkiError::Busy => {

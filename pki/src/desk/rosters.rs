@@ -46,14 +46,14 @@ impl RosterStore {
     }
 
     /// The newest chain.
-    pub(super) fn chain(&self) -> Arc<RosterChain> {
+    pub(super) fn refresh_and_get_chain(&self) -> Arc<RosterChain> {
         self.lock_and_refresh().chain.clone()
     }
 
     /// Verifies and adds rosters, up to the first that is invalid.
     pub(super) fn verify_and_add_rosters(&self, rosters: &[SignedRoster]) -> Result<()> {
         let mut cache = self.lock_and_refresh();
-        let outcome = cache.extend(rosters);
+        let outcome = cache.verify_and_extend(rosters);
         cache.save_if_changed(&self.saved_path).and(outcome)
     }
 
@@ -83,7 +83,7 @@ impl RosterStore {
             }
 
             if let Err(error) =
-                membership::read_unverified_roster_file(path).and_then(|file| cache.extend(&file.rosters))
+                membership::read_unverified_roster_file(path).and_then(|file| cache.verify_and_extend(&file.rosters))
             {
                 tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
             }
@@ -101,7 +101,7 @@ impl CachedChain {
         Ok(())
     }
 
-    fn extend(&mut self, rosters: &[SignedRoster]) -> Result<()> {
+    fn verify_and_extend(&mut self, rosters: &[SignedRoster]) -> Result<()> {
         let mut next = RosterChain::clone(&self.chain);
         let outcome = rosters.iter().try_for_each(|roster| next.accept(roster, clock::now(), &Verifier).map(drop));
         if next.iter().map(Arc::as_ptr).ne(self.chain.iter().map(Arc::as_ptr)) {

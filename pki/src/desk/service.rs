@@ -18,7 +18,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
 use super::rosters::RosterStore;
-use crate::certificate::{CertificateError, check_issued, not_after, public_key};
+use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, public_key};
 use crate::clock;
 use crate::crl;
 use crate::error::{PkiError, Result};
@@ -42,7 +42,7 @@ impl IssuingService {
     pub(super) fn open(holder: Keyholder, ceremony: PathBuf, rosters: RosterStore) -> Result<Self> {
         holder.get_or_open_key_store()?;
         let service = Self { holder, ceremony, rosters, issuing: Mutex::default() };
-        if let Some(warning) = service.load_authority()?.expiry_warning(clock::now()) {
+        if let Some(warning) = service.refresh_and_load_authority()?.expiry_warning(clock::now()) {
             tracing::warn!("{warning}");
         }
         Ok(service)
@@ -50,9 +50,9 @@ impl IssuingService {
 
     /// The newest roster, the issuing CA's certificate, and what prevents issuing, as JSON.
     pub(super) fn encode_status(&self) -> Vec<u8> {
-        let chain = self.rosters.chain();
+        let chain = self.rosters.refresh_and_get_chain();
         let authority =
-            self.load_authority().inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA")).ok();
+            self.refresh_and_load_authority().inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA")).ok();
         let certificate = authority.as_ref().and_then(|authority| authority.certificate().to_der().ok());
         let digests: Vec<_> = chain.newest().iter().map(|roster| roster.digest().to_string()).collect();
         let status = json!({
@@ -71,8 +71,8 @@ impl IssuingService {
     }
 
     /// The rosters of one version (several after a conflict), for a member.
-    pub(super) fn encode_rosters(&self, version: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
-        let chain = self.rosters.chain();
+    pub(super) fn authenticate_and_encode_rosters(&self, version: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
+        let chain = self.rosters.refresh_and_get_chain();
         RenewalRequest::from_bytes(request)?.authenticate(&chain.effective(), clock::now(), &Verifier)?;
         chain.version(version).ok_or(PkiError::NoVersion(version))?;
         let rosters = chain.iter().filter(|roster| roster.version() == version);
@@ -81,20 +81,20 @@ impl IssuingService {
 
     /// The encoded certificate chain for a renewal request, leaf first.
     pub(super) fn issue_certificates(&self, request: &[u8]) -> Result<Vec<u8>> {
-        let (_, certificates) = self.authenticate_and_certify(&self.rosters.chain(), request)?;
+        let (_, certificates) = self.authenticate_and_certify(&self.rosters.refresh_and_get_chain(), request)?;
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
     /// The certificates and the roster chain, encrypted to the requesting hub.
     pub(super) fn issue_welcome(&self, request: &[u8]) -> Result<Vec<u8>> {
-        let chain = self.rosters.chain();
+        let chain = self.rosters.refresh_and_get_chain();
         let (applicant, certificates) = self.authenticate_and_certify(&chain, request)?;
         Ok(issue::build_welcome(&chain, &applicant, certificates)?.to_bytes())
     }
 
     /// The revocation list in DER, re-issued first if it is due.
     pub(super) fn load_or_reissue_crl(&self) -> Result<Vec<u8>> {
-        let list = crl::load_or_reissue(&self.load_authority()?, &self.rosters.chain(), clock::now())?;
+        let list = crl::load_or_reissue(&self.refresh_and_load_authority()?, &self.rosters.refresh_and_get_chain(), clock::now())?;
         Ok(list.to_der().map_err(CertificateError::from)?)
     }
 
@@ -112,7 +112,7 @@ impl IssuingService {
 
         // Take the newest roster, unless it is in dispute, and verify the request against it.
         let roster = chain.settled()?;
-        let applicant = CertificateApplicant::read(request, &roster)?;
+        let applicant = CertificateApplicant::parse_and_verify_request(request, &roster)?;
         let hub = &applicant.hub;
         let key = &applicant.tls_key;
         if !roster.is_active(hub) {
@@ -121,7 +121,7 @@ impl IssuingService {
 
         // Issue one at a time, so that two concurrent requests cannot both get a new certificate.
         let _issuing = self.issuing.lock().unwrap_or_else(PoisonError::into_inner);
-        let authority = self.load_authority()?;
+        let authority = self.refresh_and_load_authority()?;
         crl::check_not_revoked(&authority, hub, key)?;
 
         // Repeated requests get the same recent certificate, so that a hub cannot fill the CA's records.
@@ -135,9 +135,9 @@ impl IssuingService {
     }
 
     /// Reads the CA's certificates for each request, so that new ones need no restart.
-    fn load_authority(&self) -> Result<IssuingAuthority> {
-        crate::root::certificates::update_after_root_replacement(&self.rosters.chain(), &self.ceremony)?;
-        IssuingAuthority::with_holder(self.holder.clone(), &self.ceremony)
+    fn refresh_and_load_authority(&self) -> Result<IssuingAuthority> {
+        crate::root::certificates::update_after_root_replacement(&self.rosters.refresh_and_get_chain(), &self.ceremony)?;
+        IssuingAuthority::open_with_holder(self.holder.clone(), &self.ceremony)
     }
 }
 
@@ -148,11 +148,11 @@ fn find_reusable_certificate(
     key: &P384PublicKey,
 ) -> Result<Option<Certificate>> {
     let is_reusable = |certificate: &Certificate| {
-        is_recent(certificate)
+        is_recently_issued(certificate)
             && public_key(certificate).is_ok_and(|certified| certified == *key)
-            && check_issued(certificate, authority.certificate(), clock::now()).is_ok()
+            && verify_issuer_and_validity(certificate, authority.certificate(), clock::now()).is_ok()
     };
-    Ok(authority.load_issued(hub)?.into_iter().filter(is_reusable).max_by_key(not_after))
+    Ok(authority.load_issued_certificates(hub)?.into_iter().filter(is_reusable).max_by_key(not_after))
 }
 
 /// Why no hub would get a certificate. Anybody can read this, so details stay in the log.
@@ -177,7 +177,7 @@ fn find_issuing_problem(
     }
 }
 
-fn is_recent(certificate: &Certificate) -> bool {
+fn is_recently_issued(certificate: &Certificate) -> bool {
     let issued = certificate.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
     clock::now().0.saturating_sub(issued) < REISSUE_SECONDS
 }

@@ -41,7 +41,7 @@ pub(crate) fn sync_with_saved_hubs(
     for (address, account) in settings::read_hub_accounts()? {
         match exchange_with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
             Ok((packet, report)) => record_response(&mut result, address, packet, &report),
-            Err(error) => result.warnings.push(sanitise_text(&error.to_string())),
+            Err(error) => result.warnings.push(truncate_and_sanitise(&error.to_string())),
         }
     }
     Ok(result)
@@ -50,7 +50,7 @@ pub(crate) fn sync_with_saved_hubs(
 /// Adds one hub's packet to `result`, with warnings about what the hub reports.
 fn record_response(result: &mut HubExchange, address: String, packet: Packet, report: &HubReport) {
     let refusals = report.refusals.iter().take(REFUSALS_SHOWN_MAX);
-    result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", sanitise_text(reason))));
+    result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", truncate_and_sanitise(reason))));
     if report.is_isolated {
         result.warnings.push(format!(
                 "{address} is connected to no other hub: officers who use another hub need your packet as a file, and you need theirs"
@@ -80,7 +80,7 @@ pub(super) fn exchange_with_hub(
     let mut outgoing = Packet::default();
     let mut request = ProposalMessage::default();
     if let Some(chain) = &chain {
-        outgoing = selection::select_carried_parts(own_parts, chain);
+        outgoing = selection::select_parts_hubs_may_relay(own_parts, chain);
         request.known_rosters.extend(chain.iter().map(|roster| roster.digest()));
     }
 
@@ -159,6 +159,6 @@ fn extend_chain(chain: &mut Option<RosterChain>, consortium: &ConsortiumId, rost
     Ok(chain.as_ref().map(newest) > before)
 }
 
-fn sanitise_text(text: &str) -> String {
+fn truncate_and_sanitise(text: &str) -> String {
     text.chars().take(REFUSAL_CHARS_MAX).map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' }).collect()
 }

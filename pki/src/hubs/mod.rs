@@ -9,4 +9,4 @@ mod selection;
 mod settings;
 
 pub(crate) use exchange::sync_with_saved_hubs;
-pub(crate) use settings::are_configured;
+pub(crate) use settings::has_hub_accounts_file;

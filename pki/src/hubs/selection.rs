@@ -23,7 +23,7 @@ use crate::clock;
 
 /// The parts that hubs may carry: a request to join only with an officer's approval, and a proposal or its policy only with a signature.
 /// Hubs therefore neither learn of an applicant early, nor can they put a request or a proposal of their own before an officer.
-pub(super) fn select_carried_parts(packet: &Packet, chain: &RosterChain) -> Packet {
+pub(super) fn select_parts_hubs_may_relay(packet: &Packet, chain: &RosterChain) -> Packet {
     let roster = chain.effective();
     let consortium = roster.consortium();
     let approved = find_approved_requests(packet, &roster);
@@ -86,7 +86,7 @@ fn find_signed_proposals<'a>(packet: &'a Packet, roster: &VerifiedRoster, versio
 
 /// Turns a hub's parts into a packet as another key holder would have written it.
 pub(super) fn build_received_packet(parts: &Packet, chain: &RosterChain) -> Packet {
-    let mut packet = select_carried_parts(parts, chain);
+    let mut packet = select_parts_hubs_may_relay(parts, chain);
     packet.insert(PartKind::ROSTERS, chain.to_file().to_bytes());
     for bytes in parts.of_kind(CERTIFICATE_CHAIN).take(HUBS_MAX) {
         let certificates: Vec<CertificateDer> = codec::decode(bytes, STATEMENT_BYTES_MAX).unwrap_or_default();

@@ -21,7 +21,7 @@ pub(super) struct HubAccount {
 }
 
 /// Whether `cresset-pki connect` has been used in this directory.
-pub(crate) fn are_configured() -> bool {
+pub(crate) fn has_hub_accounts_file() -> bool {
     Path::new(FILE).exists()
 }
 

@@ -8,7 +8,7 @@ use cresset_protocol::membership::root_handover::CaCertificates;
 use x509_cert::der::Encode;
 
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, to_pem};
+use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, parse, parse_pem, to_pem};
 use crate::error::{PkiError, Result};
 use crate::files;
 use crate::issuing::PEM_BYTES_MAX;
@@ -50,6 +50,6 @@ fn read_and_verify(chain: &RosterChain, folder: &Path) -> Result<CaCertificates>
     let issuing = parse(&found.issuing)?;
     // Expired certificates must remain replaceable, so check them at the last moment when both were valid.
     let last_valid = not_after(&root).min(not_after(&issuing));
-    check_issued(&issuing, &root, last_valid)?;
+    verify_issuer_and_validity(&issuing, &root, last_valid)?;
     Ok(found)
 }

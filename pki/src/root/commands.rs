@@ -89,7 +89,7 @@ fn read_and_confirm_offer(
     review::check_offer(chain, old, &new)?;
 
     // Anybody can make a valid offer, so the holder must compare its keys with the sender, by telephone say.
-    eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
+    eprintln!("Offer of a new root\n{}", review::describe_ca_keys(&new).join("\n"));
     consent::require_confirmation(handover::QUESTION, skip_question)?;
     Ok(new)
 }

@@ -47,7 +47,7 @@ pub(crate) fn sign(
     old: CaCertificates,
     new: CaCertificates,
 ) -> Result<RootHandover> {
-    rollback::check_no_rollback(holder, chain)?;
+    rollback::reject_rollback_and_record_version(holder, chain)?;
     if find_root_key(holder)? != Some(parse_certificate_key(&old.root)?) {
         return Err(PkiError::WrongAuthority("root"));
     }

@@ -16,7 +16,7 @@ use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::P384PublicKey;
 
-use crate::certificate::{check_issued, not_after, parse, public_key};
+use crate::certificate::{verify_issuer_and_validity, not_after, parse, public_key};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::report::InspectResult;
@@ -38,7 +38,7 @@ pub(crate) fn parse_certificate_key(certificate: &[u8]) -> Result<P384PublicKey>
 }
 
 /// Whether `key` belongs to a root that has been replaced.
-pub(crate) fn is_retired(chain: &RosterChain, key: &P384PublicKey) -> bool {
+pub(crate) fn is_retired_root_key(chain: &RosterChain, key: &P384PublicKey) -> bool {
     chain
         .root_replacements()
         .iter()
@@ -49,11 +49,11 @@ pub(crate) fn is_retired(chain: &RosterChain, key: &P384PublicKey) -> bool {
 pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCertificates) -> Result<()> {
     let root = parse(&new.root)?;
     let issuing = parse(&new.issuing)?;
-    check_issued(&root, &root, clock::now())?;
-    check_issued(&issuing, &root, clock::now())?;
+    verify_issuer_and_validity(&root, &root, clock::now())?;
+    verify_issuer_and_validity(&issuing, &root, clock::now())?;
 
     let key = public_key(&root)?;
-    if key == parse_certificate_key(&old.root)? || is_retired(chain, &key) {
+    if key == parse_certificate_key(&old.root)? || is_retired_root_key(chain, &key) {
         return Err(PkiError::RootKeyReused);
     }
 
@@ -66,7 +66,7 @@ pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCer
 }
 
 /// Checks the root of a proposed version. A signature under a version that hubs refuse would block its number in the journal.
-pub(crate) fn check_proposal(chain: &RosterChain, body: &RosterBody, bytes: &[u8]) -> Result<()> {
+pub(crate) fn check_proposed_root(chain: &RosterChain, body: &RosterBody, bytes: &[u8]) -> Result<()> {
     let before = chain.effective();
     let handover = RosterExtensions::of(bytes).root;
     check_root_change(&before.consortium(), before.body(), body, handover.as_ref(), &Verifier)
@@ -79,7 +79,7 @@ pub(crate) fn fingerprint(certificate: &[u8]) -> String {
     parse_certificate_key(certificate).map_or_else(|_| "invalid".to_owned(), |key| p384_spki_digest(&key).to_string())
 }
 
-pub(crate) fn describe(new: &CaCertificates) -> Vec<String> {
+pub(crate) fn describe_ca_keys(new: &CaCertificates) -> Vec<String> {
     let line = |what: &str, der: &[u8]| {
         let until = parse(der).map(|certificate| clock::format_date(not_after(&certificate))).unwrap_or_default();
         format!("    {what} {}, certified until {until}", fingerprint(der))
@@ -91,7 +91,7 @@ pub(crate) fn describe(new: &CaCertificates) -> Vec<String> {
 pub(crate) fn describe_root_change(handover: &RootHandover, issued: UnixSeconds) -> Vec<String> {
     let overlap_end = clock::format_date(UnixSeconds(issued.0.saturating_add(ROOT_OVERLAP_SECONDS)));
     let mut lines = vec!["~ root key: replaced, with the old root's signature".to_owned()];
-    lines.extend(describe(&handover.terms.new));
+    lines.extend(describe_ca_keys(&handover.terms.new));
     lines.push(format!("    hubs accept the old root for connections until {overlap_end}"));
     lines.push(
         "! hubs that run 0.3.0 or earlier are CUT OFF until they upgrade: ask every operator for `cresset --version`"
@@ -100,7 +100,7 @@ pub(crate) fn describe_root_change(handover: &RootHandover, issued: UnixSeconds)
     lines
 }
 
-pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_offer_or_handover(_: &Path, bytes: &[u8]) -> InspectResult {
     let (kind, title, new) = match (parse_offer(bytes), parse_handover(bytes)) {
         (Some(offer), _) => ("root-offer", "Offer of a new root".to_owned(), offer),
         (None, Some(RootHandover { terms, .. })) => {
@@ -112,5 +112,5 @@ pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
         }
         (None, None) => return Ok(None),
     };
-    Ok(Some((kind, [vec![title], describe(&new)].concat())))
+    Ok(Some((kind, [vec![title], describe_ca_keys(&new)].concat())))
 }

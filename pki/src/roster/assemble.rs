@@ -20,7 +20,7 @@ use crate::{clock, files, membership, packet};
 /// Joins a proposed roster with its signatures, verifies it as a hub would, and writes the extended chain.
 pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<CommandReport> {
     let mut chain = membership::load_verified_chain(&arguments.chain)?;
-    let body = packet::read_body(&arguments.body)?;
+    let body = packet::read_proposed_roster_body(&arguments.body)?;
     let signatures = packet::read_signatures(&arguments.signature, &body, &chain.effective())?;
     let rescue = read_rescue_proof(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
     let signed = SignedRoster { rescue, ..SignedRoster::new(body, signatures) };

@@ -46,7 +46,7 @@ pub(crate) fn list_proposed_changes(chain: &RosterChain, new: &RosterBody, bytes
     let before = chain.effective();
     let partners = Partners::from_roster_body(bytes).unwrap_or_default();
     let mut lines = list_changes(&before, new, bytes);
-    lines.extend(withdrawal_warnings::warnings_about_replaced_hubs(chain, &partners, new));
+    lines.extend(withdrawal_warnings::list_replaced_hub_warnings(chain, &partners, new));
 
     let listed = Partners::from_roster(&before).unwrap_or_default();
     let agreed = Partners::from_chain(chain).unwrap_or_default();
@@ -64,12 +64,12 @@ pub(crate) fn describe_officer_keys(officer: &Officer) -> Vec<String> {
 }
 
 /// Whether a group's entry differs from before, even if it was only re-encrypted.
-pub(super) fn is_changed(old: &RosterBody, group: &GroupEntry) -> bool {
+pub(super) fn is_group_new_or_changed(old: &RosterBody, group: &GroupEntry) -> bool {
     !old.groups.contains(group)
 }
 
 /// Describes a new entry with all its fields, or a changed entry with the fields that differ from `old_fields`.
-fn describe_entry(name: &str, old_fields: Option<Vec<DisplayField>>, new_fields: &[DisplayField]) -> Vec<String> {
+fn describe_entry_change(name: &str, old_fields: Option<Vec<DisplayField>>, new_fields: &[DisplayField]) -> Vec<String> {
     let mut lines = vec![format!("{} {name}", if old_fields.is_some() { '~' } else { '+' })];
     match old_fields {
         Some(old_fields) => {
@@ -87,7 +87,7 @@ fn diff_hubs(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
         let old_fields = old.iter().find(|before| before.id == hub.id).map(hub_fields);
         let new_fields = hub_fields(hub);
         if old_fields.as_ref() != Some(&new_fields) {
-            lines.extend(describe_entry(&name, old_fields, &new_fields));
+            lines.extend(describe_entry_change(&name, old_fields, &new_fields));
         }
     }
     let removed = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));
@@ -122,7 +122,7 @@ fn diff_associates(old: &[Associate], new: &[Associate]) -> Vec<String> {
     let mut lines = Vec::new();
     for associate in new.iter().filter(|associate| !old.contains(associate)) {
         let old_fields = old.iter().find(|before| before.name == associate.name).map(associate_fields);
-        lines.extend(describe_entry(
+        lines.extend(describe_entry_change(
             &format!("associate {}", associate.name),
             old_fields,
             &associate_fields(associate),
@@ -137,7 +137,7 @@ fn diff_officers(old: &[Officer], new: &[Officer]) -> Vec<String> {
     let mut lines = Vec::new();
     for officer in new.iter().filter(|officer| !old.contains(officer)) {
         let old_fields = old.iter().find(|before| before.role == officer.role).map(officer_fields);
-        lines.extend(describe_entry(&format!("officer {}", officer.role), old_fields, &officer_fields(officer)));
+        lines.extend(describe_entry_change(&format!("officer {}", officer.role), old_fields, &officer_fields(officer)));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
     lines.extend(removed.map(|officer| format!("- officer {}", officer.role)));
@@ -174,7 +174,7 @@ fn diff_partner(old: Option<&Partner>, new: &Partner, old_body: &RosterBody, bod
     let mut lines = Vec::new();
     if old != Some(new) {
         let old_fields = old.map(|old| partner_fields(old, body));
-        lines.extend(describe_entry(&format!("partner {}", new.name), old_fields, &partner_fields(new, body)));
+        lines.extend(describe_entry_change(&format!("partner {}", new.name), old_fields, &partner_fields(new, body)));
     }
 
     // An unchanged partner can become invalid too, for example when its hub loses a role.

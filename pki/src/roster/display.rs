@@ -14,7 +14,7 @@ use crate::request::custody_name;
 /// Describes the newest roster, the consortium's signed member list, as lines for a terminal: a summary, then
 /// members and partners, then warnings. `suspended` has the temporary suspensions, which the roster itself does not
 /// record.
-pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Vec<String> {
+pub(crate) fn describe_current_roster(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Vec<String> {
     let roster = chain.current();
     let body = roster.body();
 
@@ -56,7 +56,7 @@ fn describe_hub(hub: &HubEntry, suspended: &SuspendedHubs) -> Vec<String> {
     let mut lines = vec![format!(
         "    {} {:<9} {:<28} {}{endpoints} pq: {}",
         hub.country,
-        suspended.status(hub).word(),
+        suspended.effective_status(hub).word(),
         hub.domain,
         hub.id,
         custody_name(hub.pq)

@@ -33,26 +33,26 @@ pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<
     // Apart from its signatures, the proposal must be a valid successor of the roster in force.
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let previous = chain.effective();
-    let bytes = packet::read_body(&arguments.body)?;
+    let bytes = packet::read_proposed_roster_body(&arguments.body)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
-    root::review::check_proposal(&chain, &body, &bytes)?;
+    root::review::check_proposed_root(&chain, &body, &bytes)?;
     let digest = roster_digest(&bytes);
 
     // Refuse rosters older than those that the holder has used before. Then show every change, and ask.
     let holder = Keyholder::open(&arguments.root)?;
-    rollback::check_no_rollback(&holder, &chain)?;
+    rollback::reject_rollback_and_record_version(&holder, &chain)?;
     sign::print_proposal(&body, digest, &changes::list_proposed_changes(&chain, &body, &bytes));
     consent::require_confirmation("Sign this version with the root key?", arguments.yes)?;
 
     // Hubs know only the hash of the root certificate, so it is sent along. A replaced root must not sign.
     let root_certificate = load_root_certificate(&chain, arguments)?;
-    if root::handover::find_root_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
+    if root::handover::find_root_key(&holder)?.is_some_and(|key| root::review::is_retired_root_key(&chain, &key)) {
         return Err(PkiError::WrongAuthority("current root: this root key has been replaced"));
     }
 
     // Sign, unless this key's journal shows that it has signed a different roster of the same version.
     // Verify the result as the hubs will, so that an unusable file is never written.
-    let signature = sign_unless_journal_conflicts(&holder, &previous.consortium(), body.version, digest)?;
+    let signature = record_and_sign_endorsement(&holder, &previous.consortium(), body.version, digest)?;
     let endorsement = RootEndorsement { root_certificate, signature };
     endorsement.verify(&previous, body.version, &digest, &Verifier)?;
     files::write(&arguments.out, &codec::encode(&endorsement))?;
@@ -77,7 +77,7 @@ fn load_root_certificate(chain: &RosterChain, arguments: &EndorseArguments) -> R
 }
 
 /// Signs a roster with the root key, unless the journal shows another roster of this version.
-fn sign_unless_journal_conflicts(
+fn record_and_sign_endorsement(
     holder: &Keyholder,
     consortium: &ConsortiumId,
     version: RosterVersion,

@@ -28,21 +28,21 @@ pub(crate) struct ExtensionChanges {
 }
 
 /// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
-pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
+pub(crate) fn encode_next_roster(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
     encode_with_changes(chain, body, &ExtensionChanges::default())
 }
 
-/// Like [`encode_next`], with `changes` applied.
+/// Like [`encode_next_roster`], with `changes` applied.
 pub(crate) fn encode_with_changes(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &ExtensionChanges,
 ) -> Result<Vec<u8>> {
-    encode(chain, body, changes, &PartnerChanges::default())
+    encode_and_check_roster(chain, body, changes, &PartnerChanges::default())
 }
 
 /// Encodes the next version as the options of `roster next` ask.
-pub(super) fn encode_requested(
+pub(super) fn encode_roster_from_options(
     chain: &RosterChain,
     body: &RosterBody,
     arguments: &NextArguments,
@@ -54,13 +54,13 @@ pub(super) fn encode_requested(
     }
     let root = arguments.new_root.as_deref().map(root::commands::read_handover).transpose()?;
     let changes = ExtensionChanges { renewal: arguments.desk.clone(), history_from, history_groups, root };
-    encode(chain, body, &changes, &arguments.partners)
+    encode_and_check_roster(chain, body, &changes, &arguments.partners)
 }
 
 /// Encodes the next version of the member list (roster) into the bytes that the officers will sign. Besides `body`,
 /// a roster has agreements with partner consortia and optional extension fields. Both are carried over from the
 /// version in force, with the given changes applied.
-fn encode(
+fn encode_and_check_roster(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &ExtensionChanges,
@@ -89,8 +89,8 @@ fn encode(
     }
 
     // Encode the body and partners, append the extensions, and check any change of root as the signers will.
-    let bytes = fields.append_to(&partners::encode_changed(chain, &body, partner_changes)?)?;
-    root::review::check_proposal(chain, &body, &bytes)?;
+    let bytes = fields.append_to(&partners::encode_roster_with_partners(chain, &body, partner_changes)?)?;
+    root::review::check_proposed_root(chain, &body, &bytes)?;
     Ok(bytes)
 }
 
@@ -142,13 +142,13 @@ pub(super) fn diff_extensions(old: &RosterExtensions, new: &RosterExtensions, bo
     }
 
     // First what only the old version has, then what only the new one has.
-    lines.extend(list_exclusive_fields('-', old, new, body));
-    lines.extend(list_exclusive_fields('+', new, old, body));
+    lines.extend(list_fields_absent_from_other('-', old, new, body));
+    lines.extend(list_fields_absent_from_other('+', new, old, body));
     lines
 }
 
 /// Lists the history grants and unknown fields that `fields` has and `other` lacks, each preceded by `sign`.
-fn list_exclusive_fields(
+fn list_fields_absent_from_other(
     sign: char,
     fields: &RosterExtensions,
     other: &RosterExtensions,

@@ -9,7 +9,7 @@ use cresset_protocol::membership::group::StanzaRecipient;
 use cresset_protocol::membership::roster::{CustodyRequirement, GroupDocument, GroupEntry, RosterBody};
 use serde_json::{Value, json};
 
-use super::changes::is_changed;
+use super::changes::is_group_new_or_changed;
 use crate::clock;
 use crate::error::{PkiError, Result};
 
@@ -58,10 +58,10 @@ pub(super) fn decrypt_changed_groups(
 
     // Sharing groups are encrypted to the officers of the proposed version, so one who leaves cannot read them.
     let mut reviews = Vec::new();
-    for entry in body.groups.iter().filter(|entry| is_changed(prev.body(), entry)) {
+    for entry in body.groups.iter().filter(|entry| is_group_new_or_changed(prev.body(), entry)) {
         let content = if stays_in_office {
             let now = decrypt_and_check_group(prev, body, entry, role, pair)?;
-            GroupChangeContent::Open { now, before: describe_previous(prev, entry, &recipient, pair) }
+            GroupChangeContent::Open { now, before: decrypt_previous_group_description(prev, entry, &recipient, pair) }
         } else {
             GroupChangeContent::Closed
         };
@@ -99,14 +99,14 @@ fn review_dissolved_groups(
     let dissolved = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
     let mut reviews = Vec::new();
     for old in dissolved {
-        let before = describe_previous(prev, old, recipient, pair);
+        let before = decrypt_previous_group_description(prev, old, recipient, pair);
         reviews.push(GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before) });
     }
     reviews
 }
 
 /// A group as it was in the previous roster. It is shown only for comparison, so a failure to decrypt it is ignored.
-fn describe_previous(
+fn decrypt_previous_group_description(
     prev: &VerifiedRoster,
     entry: &GroupEntry,
     recipient: &StanzaRecipient,

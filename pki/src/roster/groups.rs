@@ -30,7 +30,7 @@ pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> 
     let holder = Keyholder::open(&arguments.officer)?;
 
     // Refuse a roster that is older than one which this officer has used before.
-    rollback::check_no_rollback(&holder, &chain)?;
+    rollback::reject_rollback_and_record_version(&holder, &chain)?;
     let documents = decrypt_groups(&roster, &holder)?;
 
     let mut lines = vec![format!("{} sharing groups in version {}", documents.len(), roster.version())];
@@ -78,7 +78,7 @@ pub(super) fn rebuild_groups(
 
     // Edit a copy, because the old documents show what has changed.
     let mut documents = old_documents.clone();
-    change_names_and_members(chain, body, changes, &mut documents)?;
+    create_edit_and_dissolve_groups(chain, body, changes, &mut documents)?;
     let granted = grant_history(changes, &old_documents, &mut documents)?;
 
     // Whether members must keep their post-quantum keys in hardware.
@@ -130,7 +130,7 @@ fn change_custody_requirements(changes: &GroupChanges, documents: &mut GroupDocu
 /// Applies an officer's command-line options to `documents`, the decrypted sharing groups (named sets of hubs):
 /// dissolves, renames and creates groups, and sets their members. `body` is the member list being drafted, and
 /// `chain` holds its earlier versions.
-fn change_names_and_members(
+fn create_edit_and_dissolve_groups(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &GroupChanges,

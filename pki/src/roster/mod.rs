@@ -24,11 +24,11 @@ use std::path::Path;
 
 pub(crate) use arguments::{LIFE_DAYS, RosterCommand};
 pub(crate) use changes::describe_officer_keys;
-pub(crate) use display::describe;
-pub(crate) use extensions::encode_next;
+pub(crate) use display::describe_current_roster;
+pub(crate) use extensions::encode_next_roster;
 pub(crate) use next::{draft_next_version, encrypt_groups};
-pub(crate) use show::to_json;
-pub(crate) use sign::review_proposal;
+pub(crate) use show::current_roster_to_json;
+pub(crate) use sign::check_and_print_proposal;
 pub(crate) use suspended::SuspendedHubs;
 
 use crate::error::Result;
@@ -46,8 +46,8 @@ pub(crate) fn run_roster_command(command: &RosterCommand, exchange: Option<&Path
         }
         RosterCommand::Sign(arguments) => sign::review_and_sign_proposal(arguments),
         RosterCommand::Assemble(arguments) => assemble::assemble_signed_roster(arguments),
-        RosterCommand::Show(arguments) => show::show(arguments, exchange),
-        RosterCommand::Verify(arguments) => show::verify(arguments),
+        RosterCommand::Show(arguments) => show::show_current_roster(arguments, exchange),
+        RosterCommand::Verify(arguments) => show::verify_and_report_chain(arguments),
         RosterCommand::Diff(arguments) => history::diff(arguments),
         RosterCommand::History(arguments) => history::show_history(arguments),
         RosterCommand::Groups(arguments) => groups::show_groups(arguments),

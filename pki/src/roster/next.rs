@@ -69,7 +69,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
     let history_groups = groups::rebuild_groups(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
     // Encode the draft, and list its changes as the signers will see them.
-    let bytes = extensions::encode_requested(&chain, &body, arguments, history_groups)?;
+    let bytes = extensions::encode_roster_from_options(&chain, &body, arguments, history_groups)?;
     let mut changes = changes::list_proposed_changes(&chain, &body, &bytes);
     changes.extend(notes);
 
@@ -159,9 +159,9 @@ fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &Ne
     let mut used_files = 0;
     for path in &arguments.request {
         let applicant = Applicant::load(path, &prev.consortium())?;
-        let mut approvals = select_decisions(&decisions.from_files, &applicant, prev, now)?;
+        let mut approvals = verify_and_select_decisions(&decisions.from_files, &applicant, prev, now)?;
         used_files += approvals.len();
-        approvals.extend(select_decisions(&decisions.from_packets, &applicant, prev, now)?);
+        approvals.extend(verify_and_select_decisions(&decisions.from_packets, &applicant, prev, now)?);
         applicant.admit_if_quorum_approved(&approvals, prev, body, now)?;
     }
 
@@ -200,7 +200,7 @@ fn read_decisions(paths: &[PathBuf]) -> Result<SuppliedDecisions> {
 }
 
 /// Verifies all decisions, and returns those about this applicant.
-fn select_decisions(
+fn verify_and_select_decisions(
     decisions: &[Approval],
     applicant: &Applicant,
     roster: &VerifiedRoster,
@@ -226,7 +226,7 @@ fn add_log_generations(prev: &VerifiedRoster, body: &mut RosterBody, arguments: 
         let hub = checked.manifest().hub;
 
         // A hub stops signing before it creates the next manifest.
-        let end = key_period_end(body.issued, checked.manifest().created)?;
+        let end = compute_key_period_end(body.issued, checked.manifest().created)?;
         body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, end));
 
         let old_log = checked.before();
@@ -252,7 +252,7 @@ fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &N
     for path in &arguments.left {
         let departure: Departure = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
         let checked = departure.departs(prev, &Verifier)?;
-        let end = key_period_end(body.issued, checkpoint_time(&departure)?)?;
+        let end = compute_key_period_end(body.issued, parse_checkpoint_time(&departure)?)?;
         for hub in body.hubs.iter_mut().filter(|hub| hub.id == checked.hub) {
             checked.apply(hub, end);
             notes.push(format!("! {} has left and says: {}", hub.domain, describe_destruction(checked.destruction)));
@@ -261,14 +261,14 @@ fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &N
     Ok(notes)
 }
 
-fn checkpoint_time(departure: &Departure) -> Result<UnixSeconds, ProvenLeafError> {
+fn parse_checkpoint_time(departure: &Departure) -> Result<UnixSeconds, ProvenLeafError> {
     let (_, time) = SignedCheckpoint::claims(&ProofFile::parse(&departure.proof)?.note)?;
     Ok(time)
 }
 
 /// The exclusive end of a log's last key period. The hub's clock may be ahead of this one, and a checkpoint outside the period would
 /// make the log invalid for good.
-fn key_period_end(issued: UnixSeconds, last_signed: UnixSeconds) -> Result<UnixSeconds> {
+fn compute_key_period_end(issued: UnixSeconds, last_signed: UnixSeconds) -> Result<UnixSeconds> {
     if last_signed.0.saturating_sub(issued.0) > CLOCK_SKEW_SECONDS_MAX {
         return Err(PkiError::LogEndsInFuture {
             ended: clock::format_time(last_signed),

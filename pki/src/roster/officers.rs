@@ -23,7 +23,7 @@ pub(super) fn apply_changes(body: &mut RosterBody, consortium: &ConsortiumId, ch
     }
 
     for path in &changes.add_officer {
-        let offered = read_offer(path, consortium)?;
+        let offered = read_and_verify_offer(path, consortium)?;
         if body.officers.iter().any(|officer| officer.role == offered.role) {
             return Err(PkiError::Seated(offered.role));
         }
@@ -44,7 +44,7 @@ fn remove_officer(body: &mut RosterBody, role: &str) -> Result<()> {
 
 /// Gives an officer the new keys in the offer at `path`.
 fn replace_officer(body: &mut RosterBody, path: &Path, consortium: &ConsortiumId) -> Result<()> {
-    let offered = read_offer(path, consortium)?;
+    let offered = read_and_verify_offer(path, consortium)?;
     let Some(officer) = body.officers.iter_mut().find(|officer| officer.role == offered.role) else {
         return Err(PkiError::NoSeat(offered.role));
     };
@@ -52,7 +52,7 @@ fn replace_officer(body: &mut RosterBody, path: &Path, consortium: &ConsortiumId
     Ok(())
 }
 
-fn read_offer(path: &Path, consortium: &ConsortiumId) -> Result<Officer> {
+fn read_and_verify_offer(path: &Path, consortium: &ConsortiumId) -> Result<Officer> {
     let offer = OfficerOffer::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?)?;
     Ok(offer.check(consortium, clock::now(), &Verifier)?.officer)
 }

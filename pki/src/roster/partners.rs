@@ -19,7 +19,7 @@ use crate::request::split_pair;
 use crate::{files, membership};
 
 /// Encodes the next version after applying `changes` to the partners.
-pub(super) fn encode_changed(chain: &RosterChain, body: &RosterBody, changes: &PartnerChanges) -> Result<Vec<u8>> {
+pub(super) fn encode_roster_with_partners(chain: &RosterChain, body: &RosterBody, changes: &PartnerChanges) -> Result<Vec<u8>> {
     // Undo changes by conflicting rosters. `from_chain` would drop each disputed partner, and so stop its withdrawals.
     let mut partners = Partners::from_roster(&chain.effective()).unwrap_or_default().all().to_vec();
     for name in &changes.remove_partner {
@@ -84,7 +84,7 @@ impl PartnerTerms {
     /// Reads the options that name this partner.
     fn parse(name: &str, body: &RosterBody, changes: &PartnerChanges) -> Result<Self> {
         Ok(Self {
-            consortium: parse_partner_option(name, &changes.partner, membership::parse_id)?,
+            consortium: parse_partner_option(name, &changes.partner, membership::parse_or_read_consortium_id)?,
             our_end: parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?,
             agreement: parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?,
             ceiling: parse_partner_option(name, &changes.ceiling, parse_ceiling)?,

@@ -15,22 +15,22 @@ use crate::error::Result;
 use crate::report::CommandReport;
 use crate::{clock, files, membership};
 
-pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport> {
+pub(super) fn show_current_roster(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport> {
     let chain = load_chain(&arguments.chain)?;
-    let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
+    let folders: Vec<_> = [files::parent_or_current_directory(&arguments.chain.roster)].into_iter().chain(exchange).collect();
     let suspended = SuspendedHubs::load_suspensions(&chain, &arguments.suspension, &folders)?;
-    let mut lines = display::describe(&chain, &suspended, clock::now());
+    let mut lines = display::describe_current_roster(&chain, &suspended, clock::now());
     if arguments.chain.consortium.is_none() {
         lines.push("  note: internally consistent; pass --consortium to verify that it is yours".to_owned());
     }
-    Ok(CommandReport::new(lines, to_json(&chain, &suspended, clock::now())))
+    Ok(CommandReport::new(lines, current_roster_to_json(&chain, &suspended, clock::now())))
 }
 
 /// Verifies a chain, against the consortium id if one was given.
 pub(super) fn load_chain(arguments: &ShowArguments) -> Result<RosterChain> {
     match &arguments.consortium {
-        Some(id) => membership::read_and_verify_chain(&arguments.roster, &membership::parse_id(id)?),
-        None => membership::verify_self_consistency(&arguments.roster),
+        Some(id) => membership::read_and_verify_chain(&arguments.roster, &membership::parse_or_read_consortium_id(id)?),
+        None => membership::load_self_consistent_chain(&arguments.roster),
     }
 }
 
@@ -42,8 +42,8 @@ pub(super) fn format_signers(roster: &VerifiedRoster) -> String {
     format!("signed by {}", signer_roles(roster).join(", "))
 }
 
-pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
-    let chain = membership::read_and_verify_chain(&arguments.roster, &membership::parse_id(&arguments.consortium)?)?;
+pub(super) fn verify_and_report_chain(arguments: &VerifyArguments) -> Result<CommandReport> {
+    let chain = membership::read_and_verify_chain(&arguments.roster, &membership::parse_or_read_consortium_id(&arguments.consortium)?)?;
     let mut lines = Vec::new();
     for roster in chain.iter() {
         lines.push(format!("ok  version {:>4}  {}  {}", roster.version(), roster.digest(), format_signers(roster)));
@@ -51,13 +51,13 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     let current = chain.current();
     let word = display::validity_label(current.validity(clock::now()));
     lines.push(format!("The chain verifies; version {} is {word}.", current.version()));
-    Ok(CommandReport::new(lines, to_json(&chain, &SuspendedHubs::default(), clock::now())))
+    Ok(CommandReport::new(lines, current_roster_to_json(&chain, &SuspendedHubs::default(), clock::now())))
 }
 
 /// Returns the newest roster, the consortium's signed member list, as JSON for `roster show` and `status`. Times
 /// are Unix seconds, and validity and warnings are as of `now`. `suspended` has the temporary suspensions of hubs,
 /// which the roster itself does not record.
-pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Value {
+pub(crate) fn current_roster_to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Value {
     let roster: &VerifiedRoster = &chain.current();
     let body = roster.body();
 
@@ -94,7 +94,7 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixS
 fn hub_to_json(hub: &HubEntry, roster: &VerifiedRoster, suspended: &SuspendedHubs) -> Value {
     json!({
         "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
-        "status": suspended.status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
+        "status": suspended.effective_status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
         "pq": crate::request::custody_name(hub.pq), "roles": hub.roles,
         "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
         "suspended_until": suspended.find_suspension(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),

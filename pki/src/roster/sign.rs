@@ -27,7 +27,7 @@ pub(crate) struct ReviewedProposal {
 /// Prepares an officer to sign a new version of the consortium's member list (roster). Checks the proposal in
 /// `bytes` and the right of `holder` to sign it, and prints everything that it changes to stderr. The changes are
 /// computed here, so the proposal's author need not be trusted. Signs nothing, and returns what was shown.
-pub(crate) fn review_proposal(
+pub(crate) fn check_and_print_proposal(
     chain: &RosterChain,
     holder: &Keyholder,
     bytes: &[u8],
@@ -38,9 +38,9 @@ pub(crate) fn review_proposal(
 
     // Our rosters must not be older than those used before, and the proposal must be a valid successor, including
     // any change of root CA.
-    rollback::check_no_rollback(holder, chain)?;
+    rollback::reject_rollback_and_record_version(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
-    crate::root::review::check_proposal(chain, &body, bytes)?;
+    crate::root::review::check_proposed_root(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
 
     // Normally the present officers sign. In a rescue, too few of them still can, so all the proposed ones must.
@@ -49,7 +49,7 @@ pub(crate) fn review_proposal(
 
     // Sharing groups are encrypted, so their changes are decrypted and listed separately.
     let changes = changes::list_proposed_changes(chain, &body, bytes);
-    let groups = review_groups(holder, &prev, &body)?;
+    let groups = decrypt_groups_if_changed(holder, &prev, &body)?;
     print_proposal(&body, digest, &changes);
     for line in groups.iter().flat_map(GroupChangeReview::format_lines) {
         eprintln!("  {line}");
@@ -76,9 +76,9 @@ fn warn_of_passed_changeover(previous: &RosterBody, proposed: &RosterBody) {
 pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
-    let bytes = packet::read_body(&arguments.body)?;
+    let bytes = packet::read_proposed_roster_body(&arguments.body)?;
     let ReviewedProposal { body, digest, changes, groups } =
-        review_proposal(&chain, &holder, &bytes, arguments.rescue)?;
+        check_and_print_proposal(&chain, &holder, &bytes, arguments.rescue)?;
     consent::require_confirmation("Sign this version?", arguments.yes)?;
 
     // Signing is recorded in a journal, which refuses a second, different roster of the same version.
@@ -118,7 +118,7 @@ pub(super) fn print_proposal(body: &RosterBody, digest: RosterDigest, changes: &
 }
 
 /// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
-fn review_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<GroupChangeReview>> {
+fn decrypt_groups_if_changed(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<GroupChangeReview>> {
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }

@@ -57,7 +57,7 @@ impl SuspendedHubs {
     }
 
     /// The status that the hub has now.
-    pub(super) fn status(&self, hub: &HubEntry) -> HubStatus {
+    pub(super) fn effective_status(&self, hub: &HubEntry) -> HubStatus {
         let is_out = self.by_officer.contains_key(&hub.id) || self.by_twins.contains(&hub.id);
         if hub.status == HubStatus::Active && is_out { HubStatus::Suspended } else { hub.status }
     }

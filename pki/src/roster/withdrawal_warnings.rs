@@ -28,7 +28,7 @@ pub(super) fn withdrawal_warning(known: &Partner, new: &Partners, body: &RosterB
 }
 
 /// Warnings about hubs that served a partner in an earlier version and could no longer process its withdrawals.
-pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
+pub(super) fn list_replaced_hub_warnings(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
     let before = chain.effective();
     let mut lines = BTreeSet::new();
     let current = Partners::from_roster(&before).unwrap_or_default();

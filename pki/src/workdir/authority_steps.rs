@@ -12,7 +12,7 @@ use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
 use crate::authority::{AuthorityKey, ISSUING_KEY};
 use crate::ceremony::ISSUING;
-use crate::certificate::{not_after, parse, public_key, requested_key};
+use crate::certificate::{not_after, parse, public_key, parse_requested_key};
 use crate::error::{PkiError, Result};
 use crate::issuing::IssuingAuthority;
 use crate::keyholder::Keyholder;
@@ -56,7 +56,7 @@ pub(super) fn issue_due_certificates(
         return Ok(());
     }
 
-    let authority = IssuingAuthority::with_holder(holder, &workdir.exchange)?;
+    let authority = IssuingAuthority::open_with_holder(holder, &workdir.exchange)?;
     for (hub, key) in due {
         issue_hub_certificate(&authority, state, hub, &key, outcome)?;
     }
@@ -112,7 +112,7 @@ fn issue_hub_certificate(
     outcome.done.push(format!("Issued a certificate for {domain}."));
 
     // Tell the user to send the result to this hub, and which command its operator must run.
-    outcome.add_reader(domain, "cresset enrol finish PACKET");
+    outcome.add_packet_recipient(domain, "cresset enrol finish PACKET");
     Ok(())
 }
 
@@ -138,9 +138,9 @@ pub(super) fn renew_issuing_certificate(
     if !consent::ask_yes_no("Has the holder of the issuing CA asked you to certify its present key again?") {
         return Ok(());
     }
-    let renewed = parse(&issuing_renewal::certify_key(holder, &state.chain, root, &requested_key(request)?)?)?;
+    let renewed = parse(&issuing_renewal::certify_key(holder, &state.chain, root, &parse_requested_key(request)?)?)?;
     outcome.done.push(format!("Certified the issuing CA until {}.", clock::format_date(not_after(&renewed))));
-    outcome.add_holder_as_reader(ISSUING);
+    outcome.add_keyholder_as_recipient(ISSUING);
     certificates.issuing = Some(renewed);
     certificates.issuing_request = None;
     Ok(())

@@ -19,7 +19,7 @@ use x509_cert::der::{Encode, EncodePem};
 use super::Workdir;
 use super::inbox::Inbox;
 use crate::ceremony::ISSUING_FILE;
-use crate::certificate::{CertificateError, check_issued, check_request, not_after, parse, parse_pem, public_key};
+use crate::certificate::{CertificateError, verify_issuer_and_validity, check_request, not_after, parse, parse_pem, public_key};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::files;
@@ -46,10 +46,10 @@ impl KnownCertificates {
     /// certificates of that CA.
     pub(super) fn collect_verified(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         let roster: &VerifiedRoster = &chain.effective();
-        let offered = collect_offered(workdir, inbox, chain);
+        let offered = collect_unverified_certificates(workdir, inbox, chain);
 
         let root = offered.iter().find(|certificate| is_roster_root(certificate, roster));
-        let issuing = root.and_then(|root| find_newest_issuing(&offered, root));
+        let issuing = root.and_then(|root| find_newest_issuing_certificate(&offered, root));
         let mut known = Self { root: root.cloned(), issuing: issuing.cloned(), ..Self::default() };
 
         known.add_hub_certificates(&offered, issuing, roster)?;
@@ -76,7 +76,7 @@ impl KnownCertificates {
 
         // Only the issuing CA's directory has a register.
         for hub in roster.active_hubs() {
-            for certificate in issuing::read_register(Path::new("."), &hub.id)? {
+            for certificate in issuing::read_issued_certificates(Path::new("."), &hub.id)? {
                 self.keep_newest_hub_certificate(certificate, roster);
             }
         }
@@ -123,7 +123,7 @@ fn find_issuing_request(inbox: &Inbox, issuing: &Certificate) -> Result<Option<V
 }
 
 /// Every certificate that the roster chain, the inbox and `issuing.pem` hold, unverified.
-fn collect_offered(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Vec<Certificate> {
+fn collect_unverified_certificates(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Vec<Certificate> {
     let mut offered = Vec::new();
     if let Some(carried) = chain.ca_certificates() {
         offered.extend(parse(&carried.root).ok());
@@ -146,7 +146,7 @@ fn is_roster_root(certificate: &Certificate, roster: &VerifiedRoster) -> bool {
 }
 
 /// Of the certificates that `root` has issued to others, the one that expires last.
-fn find_newest_issuing<'a>(offered: &'a [Certificate], root: &Certificate) -> Option<&'a Certificate> {
+fn find_newest_issuing_certificate<'a>(offered: &'a [Certificate], root: &Certificate) -> Option<&'a Certificate> {
     let issued_by_root = offered.iter().filter(|certificate| {
         let tbs = certificate.tbs_certificate();
         tbs.subject() != tbs.issuer() && was_issued_by(certificate, root)
@@ -166,5 +166,5 @@ pub(super) fn encode_pem(certificate: &Certificate) -> Result<Vec<u8>> {
 /// Checks the signature at a time when both were valid, so that an expired certificate is still known.
 fn was_issued_by(certificate: &Certificate, issuer: &Certificate) -> bool {
     let last_valid = clock::now().min(not_after(certificate)).min(not_after(issuer));
-    check_issued(certificate, issuer, last_valid).is_ok()
+    verify_issuer_and_validity(certificate, issuer, last_valid).is_ok()
 }

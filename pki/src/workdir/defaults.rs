@@ -27,7 +27,7 @@ impl Workdir {
     pub(crate) fn refresh_roster_if_used(&self, matches: &ArgMatches) -> Result<()> {
         if let Some((name, inner)) = matches.subcommand() {
             if name == "next" && inner.value_source("roster") == Some(ValueSource::DefaultValue) {
-                online::fetch_roster(self)?;
+                online::fetch_and_save_roster(self)?;
             }
             return self.refresh_roster_if_used(inner);
         }

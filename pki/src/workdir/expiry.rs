@@ -11,7 +11,7 @@ use super::certificates::HUB_RENEWAL_DAYS;
 use super::state::ConsortiumState;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::ISSUING;
-use crate::certificate::{not_after, parse_crl};
+use crate::certificate::{not_after, parse_and_verify_crl};
 use crate::{clock, crl, files};
 
 /// One row of the list of dates.
@@ -60,7 +60,7 @@ pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> V
 /// Returns when the revocation list in the exchange folder expires, if there is a valid one.
 fn read_crl_deadline(workdir: &Workdir, issuing: &Certificate) -> Option<Deadline> {
     let pem = files::read(&workdir.exchange.join(crl::FILE), REVOCATION_LIST_BYTES_MAX).ok()?;
-    let until = parse_crl(&pem, issuing).ok()?.tbs_cert_list.next_update?;
+    let until = parse_and_verify_crl(&pem, issuing).ok()?.tbs_cert_list.next_update?;
     Some(Deadline::new(DeadlineKind::RevocationList, "", UnixSeconds(until.to_unix_duration().as_secs())))
 }
 
@@ -77,7 +77,7 @@ pub(super) fn list_unknown_certificates(state: &ConsortiumState) -> Vec<String> 
 pub(super) fn collect_warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String> {
     let now = clock::now();
     let mut warnings: Vec<_> =
-        collect_deadlines(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
+        collect_deadlines(workdir, state).iter().filter_map(|deadline| deadline.format_warning_if_due(now)).collect();
 
     let roster = state.roster();
     let domains = list_hubs_possibly_due(state, &roster, now);

@@ -10,7 +10,7 @@ use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet, PacketPart,
 
 use super::Workdir;
 use crate::ceremony::FoundingParts;
-use crate::certificate::requested_key;
+use crate::certificate::parse_requested_key;
 use crate::error::{PacketError, PkiError, Result};
 use crate::root::review::{parse_handover, parse_offer};
 use crate::{files, packet};
@@ -64,7 +64,7 @@ impl Inbox {
         let is_packet = path.extension().is_some_and(|extension| extension == "packet");
         let bytes = files::read(path, if is_packet { PACKET_BYTES_MAX } else { ROSTER_BYTES_MAX });
         match bytes.and_then(|bytes| Source::parse(path, bytes, Origin::Folder)) {
-            Ok(source) if source.is_single_file && source.has_any(&READ_BY_NAME) => {}
+            Ok(source) if source.is_single_file && source.has_part_of_kinds(&READ_BY_NAME) => {}
             Ok(source) => self.sources.push(source),
             Err(PkiError::TooLarge { .. } | PkiError::Packet(PacketError::WrongKind(_))) if !is_packet => {}
             Err(error) => self.warnings.push(ignored_file_warning(path, &error)),
@@ -88,12 +88,12 @@ impl Source {
         Ok(Self { path: path.to_owned(), origin, packet, is_single_file, is_outdated: false })
     }
 
-    pub(super) fn has_any(&self, kinds: &[PartKind]) -> bool {
+    pub(super) fn has_part_of_kinds(&self, kinds: &[PartKind]) -> bool {
         self.packet.parts().any(|part| kinds.contains(&part.kind))
     }
 
     /// Its path, if it is a single file in the exchange folder.
-    pub(super) fn exchange_file(&self) -> Option<PathBuf> {
+    pub(super) fn path_if_loose_exchange_file(&self) -> Option<PathBuf> {
         (self.is_single_file && self.origin == Origin::Folder).then(|| self.path.clone())
     }
 
@@ -133,7 +133,7 @@ fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         _ if parse_handover(bytes).is_some() => PartKind::ROOT_HANDOVER,
         _ if FoundingParts::is_step(bytes) => PartKind::FOUNDING_STEP,
         _ if PolicyBundle::from_bytes(bytes).is_ok() => PartKind::POLICY,
-        _ if requested_key(bytes).is_ok() => PartKind::ISSUING_REQUEST,
+        _ if parse_requested_key(bytes).is_ok() => PartKind::ISSUING_REQUEST,
 
         // Say what the file is, if we know, so that the user sees the mix-up.
         other => {

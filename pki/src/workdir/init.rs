@@ -69,7 +69,7 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
     create_exchange_folder(&workdir.exchange)?;
 
     // Check the given files, and settle how hubs will renew certificates, before the key device is touched.
-    let mut input = verify_input(arguments, &workdir)?;
+    let mut input = read_and_verify_input(arguments, &workdir)?;
     choose_renewal(arguments, &mut input.founding)?;
 
     // Set up the keys, and do this role's part of the founding if one is under way.
@@ -86,7 +86,7 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
             // An issuing CA makes no offer. It only needs a certificate from the root.
             ISSUING => {}
             ROOT => root_steps::offer_new_root(&holder, &mut state, &mut outcome)?,
-            _ => offer_keys(&holder, &mut state, &mut outcome.done)?,
+            _ => create_and_offer_officer_keys(&holder, &mut state, &mut outcome.done)?,
         }
         state.save(&workdir)?;
     }
@@ -108,7 +108,7 @@ fn check_role(role: &str) -> Result<()> {
 }
 
 /// Reads and verifies the holder's input, and rejects a named founding plan that lacks the holder's role.
-fn verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result<MergedInput> {
+fn read_and_verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result<MergedInput> {
     let inbox = Inbox::read(workdir, &arguments.files)?;
     let input = MergedInput::verify_and_merge_inbox(workdir, inbox, arguments.consortium.as_deref())?;
 
@@ -144,7 +144,7 @@ fn set_up_holder(
 ) -> Result<Keyholder> {
     let mut pin = None;
     if let Some(config) = new_config {
-        pin = prepare_token(arguments, done)?;
+        pin = initialise_token_if_missing(arguments, done)?;
         files::write_secret(Path::new(HOLDER_FILE), config.as_bytes())?;
     }
 
@@ -165,7 +165,7 @@ fn can_prompt(arguments: &InitArguments) -> bool {
 }
 
 /// Creates the keys of an officer who arrives after the founding, and offers them to the others.
-fn offer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<String>) -> Result<()> {
+fn create_and_offer_officer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<String>) -> Result<()> {
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Ok(());
     }
@@ -231,7 +231,7 @@ fn build_token_settings(arguments: &InitArguments, module: &Path, workdir: &Work
 }
 
 /// Initialises an empty token unless one has the label, and returns the new PIN.
-fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>> {
+fn initialise_token_if_missing(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>> {
     let Some(module) = &arguments.module else { return Ok(None) };
     let label = token_label(arguments);
     cresset_token::load_module(module, arguments.profile.as_deref())?;

@@ -71,7 +71,7 @@ impl MergedInput {
     /// Saves the consortium id, the founding steps and the roster chain.
     pub(super) fn store(&self, workdir: &Workdir) -> Result<()> {
         if let Some(id) = &self.consortium {
-            super::save_consortium(id)?;
+            super::save_consortium_id_if_absent(id)?;
         }
         self.founding.store(&workdir.exchange)?;
         if let Some(state) = &self.state {
@@ -143,7 +143,7 @@ fn merge_roster_chains(
     let mut accepted = Vec::new();
     let mut other_consortium = None;
     for source in std::mem::take(&mut inbox.sources) {
-        match merge_source(&mut chain, &source, id) {
+        match merge_source_rosters(&mut chain, &source, id) {
             Ok(length) => accepted.push((source, length)),
 
             // Either the new id or this file in the shared folder is wrong. Decide after the loop.
@@ -168,11 +168,11 @@ fn merge_roster_chains(
 }
 
 /// Extends `chain` from one source. Returns how many rosters its writer knew, if it shows that.
-fn merge_source(chain: &mut Option<RosterChain>, source: &Source, id: &ConsortiumId) -> Result<Option<usize>> {
+fn merge_source_rosters(chain: &mut Option<RosterChain>, source: &Source, id: &ConsortiumId) -> Result<Option<usize>> {
     match source.packet.rosters() {
         Some(rosters) => Ok(Some(extend_chain(chain, rosters, id)?)),
         // Founding steps without a roster were written before the first one.
-        None if source.has_any(&FOUNDING_KINDS) => Ok(Some(0)),
+        None if source.has_part_of_kinds(&FOUNDING_KINDS) => Ok(Some(0)),
         None => Ok(None),
     }
 }
@@ -195,7 +195,7 @@ fn extend_chain(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId
         |known: &RosterChain| file.rosters.iter().all(|one| known.by_digest(&roster_digest(&one.body)).is_some());
     if !chain.as_ref().is_some_and(has_all) {
         let offered = RosterChain::verify_file(id, &file, clock::now(), &Verifier)?;
-        *chain = Some(super::longer_chain(chain.clone(), offered)?);
+        *chain = Some(super::choose_longer_consistent_chain(chain.clone(), offered)?);
     }
     Ok(file.rosters.len())
 }

@@ -70,7 +70,7 @@ impl Workdir {
             .map_err(|source| PkiError::Config { path: path.into(), source: Box::new(source) })
     }
 
-    fn require() -> Result<Self> {
+    fn find_or_fail() -> Result<Self> {
         Self::find()?.ok_or(PkiError::NoWorkdir)
     }
 
@@ -82,7 +82,7 @@ impl Workdir {
     fn parse_trusted_id(&self, text: &str) -> Result<ConsortiumId> {
         let id = match (Path::new(text).canonicalize(), self.exchange.canonicalize()) {
             (Ok(file), Ok(exchange)) if file.starts_with(&exchange) => return Err(PkiError::IdFromExchange),
-            _ => membership::parse_id(text)?,
+            _ => membership::parse_or_read_consortium_id(text)?,
         };
         // Reject a mistyped id before it is saved.
         if self.shared_roster_path().exists() {
@@ -109,14 +109,14 @@ impl Workdir {
         };
         let known = load(Path::new(ROSTER_FILE))?;
         match load(&self.shared_roster_path())? {
-            Some(offered) => longer_chain(known, offered).map(Some),
+            Some(offered) => choose_longer_consistent_chain(known, offered).map(Some),
             None => Ok(known),
         }
     }
 }
 
 /// Returns the chain that contains the other. Fails if their histories differ.
-fn longer_chain(known: Option<RosterChain>, offered: RosterChain) -> Result<RosterChain> {
+fn choose_longer_consistent_chain(known: Option<RosterChain>, offered: RosterChain) -> Result<RosterChain> {
     match known {
         Some(known) if contains_chain(&known, &offered) => Ok(known),
         Some(known) if !contains_chain(&offered, &known) => Err(PkiError::OtherHistory {
@@ -143,11 +143,11 @@ fn load_consortium_id() -> Result<Option<ConsortiumId>> {
     if !Path::new(ID_FILE).exists() {
         return Ok(None);
     }
-    membership::parse_id(ID_FILE).map(Some)
+    membership::parse_or_read_consortium_id(ID_FILE).map(Some)
 }
 
 /// Saves a consortium id that the holder received out of band. Never replaces an id.
-fn save_consortium(id: &ConsortiumId) -> Result<()> {
+fn save_consortium_id_if_absent(id: &ConsortiumId) -> Result<()> {
     let path = Path::new(ID_FILE);
     if path.exists() { Ok(()) } else { files::write(path, format!("{id}\n").as_bytes()) }
 }

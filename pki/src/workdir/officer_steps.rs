@@ -30,13 +30,13 @@ pub(super) struct OfficerSteps<'a> {
 
 impl OfficerSteps<'_> {
     /// Does nothing unless the holder is an officer. Saves the packet after each signature, so that a later failure cannot lose it.
-    pub(super) fn run_if_officer(mut self, evidence: &[EvidenceDocument], history_days: u16) -> Result<()> {
+    pub(super) fn approve_and_sign_if_officer(mut self, evidence: &[EvidenceDocument], history_days: u16) -> Result<()> {
         if !self.is_in_office()? {
             return Ok(());
         }
         self.write_open_request_files()?;
-        self.approve_requests(evidence)?;
-        self.draft_or_sign_proposal(history_days)
+        self.review_and_approve_requests(evidence)?;
+        self.draft_if_needed_and_sign(history_days)
     }
 
     fn is_in_office(&self) -> Result<bool> {
@@ -66,13 +66,13 @@ impl OfficerSteps<'_> {
     }
 
     /// Reviews each request that waits for this officer, and approves those that the officer confirms.
-    fn approve_requests(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
+    fn review_and_approve_requests(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
         let Ok(roster) = self.state.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
 
         // By index, because saving after each approval borrows the whole state.
         for index in 0..self.state.pending.requests.len() {
-            self.approve_request(index, role, &roster, evidence)?;
+            self.review_and_approve_request(index, role, &roster, evidence)?;
         }
         Ok(())
     }
@@ -81,7 +81,7 @@ impl OfficerSteps<'_> {
     /// Prints the results of the automatic checks, and if they pass and the officer agrees, signs and saves an
     /// approval. `evidence` holds the applicant's supporting documents. Declining signs nothing, and leaves the
     /// request open.
-    fn approve_request(
+    fn review_and_approve_request(
         &mut self,
         index: usize,
         role: &str,
@@ -100,7 +100,7 @@ impl OfficerSteps<'_> {
         review.lines.iter().for_each(|line| eprintln!("{line}"));
 
         // Anybody can write a request. Only the digest, read out by the applicant, shows whose it is.
-        let name = pending.applicant.name();
+        let name = pending.applicant.display_name();
         if !review.is_fit {
             self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
         } else if consent::ask_yes_no(&format!("Did {name} read you this digest, and do you approve?")) {
@@ -122,7 +122,7 @@ impl OfficerSteps<'_> {
     /// Lets an officer sign the next version of the consortium's member list (roster). Shows the open proposals,
     /// and asks which to sign. If there is none, first drafts one from the pending requests; hubs that it admits
     /// may be given the last `history_days` days of shared data.
-    fn draft_or_sign_proposal(&mut self, history_days: u16) -> Result<()> {
+    fn draft_if_needed_and_sign(&mut self, history_days: u16) -> Result<()> {
         let role = self.holder.role()?;
         let roster = self.state.roster();
         let proposals = &self.state.pending.proposals;
@@ -143,7 +143,7 @@ impl OfficerSteps<'_> {
 
         // A file that was ignored as unusable may have been a colleague's rejection, so warn before signing.
         self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        let reviewed = self.show_proposals()?;
+        let reviewed = self.check_and_show_proposals()?;
 
         // Two officers who draft at the same time would split the signatures between rival proposals.
         if is_author {
@@ -168,7 +168,7 @@ impl OfficerSteps<'_> {
             let digest = proposal.digest;
             if consent::ask_yes_no(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
                 let signature = officer::record_and_sign_roster(self.holder, &roster.consortium(), version, digest)?;
-                proposal.add_signature(&signature, roster);
+                proposal.add_signature_if_valid(&signature, roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
                 return self.state.save(self.workdir);
             }
@@ -179,13 +179,13 @@ impl OfficerSteps<'_> {
     /// Prints each open proposal for the next member list, and returns the digests of those that passed the review
     /// and may be signed. A proposal contains encrypted sharing groups (sets of hubs), which may turn out to be
     /// invalid or unreadable. Such a proposal is reported and skipped.
-    fn show_proposals(&mut self) -> Result<BTreeSet<RosterDigest>> {
+    fn check_and_show_proposals(&mut self) -> Result<BTreeSet<RosterDigest>> {
         // After this check, `NotAnOfficer` can only mean that a group is not encrypted to this officer.
         officer::check_is_among_officers(self.holder, &self.state.roster().body().officers)?;
 
         let mut reviewed = BTreeSet::new();
         for proposal in &self.state.pending.proposals {
-            match self.show_proposal(proposal) {
+            match self.check_and_show_proposal(proposal) {
                 Ok(()) => {
                     reviewed.insert(proposal.digest);
                 }
@@ -205,10 +205,10 @@ impl OfficerSteps<'_> {
     }
 
     /// Shows what a proposal changes, and how that compares with the requests that the officer has.
-    fn show_proposal(&self, proposal: &PendingRosterProposal) -> Result<()> {
+    fn check_and_show_proposal(&self, proposal: &PendingRosterProposal) -> Result<()> {
         let roster = self.state.roster();
         let is_rescue = false;
-        roster::review_proposal(&self.state.chain, self.holder, &proposal.bytes, is_rescue)?;
+        roster::check_and_print_proposal(&self.state.chain, self.holder, &proposal.bytes, is_rescue)?;
         self.warn_of_unrequested_changes(&proposal.body, &roster);
 
         if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {

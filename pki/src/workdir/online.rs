@@ -13,15 +13,15 @@ use crate::report::CommandReport;
 use crate::{files, hubs};
 
 /// `cresset-pki connect`.
-pub(crate) fn connect(arguments: &ConnectArguments) -> Result<CommandReport> {
-    Workdir::require()?;
+pub(crate) fn run_connect_command(arguments: &ConnectArguments) -> Result<CommandReport> {
+    Workdir::find_or_fail()?;
     hubs::connect::configure_hub_connection(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
 }
 
 /// Like [`MergedInput::verify_and_merge_inbox`], with what the hubs carry added to the inbox.
 pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
     let id = match super::load_consortium_id()? {
-        Some(id) if hubs::are_configured() => id,
+        Some(id) if hubs::has_hub_accounts_file() => id,
         _ => return MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument),
     };
 
@@ -41,8 +41,8 @@ pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument:
 }
 
 /// Saves the hubs' newest roster, so that `roster next` does not propose a version that is already taken.
-pub(super) fn fetch_roster(workdir: &Workdir) -> Result<()> {
-    if !hubs::are_configured() {
+pub(super) fn fetch_and_save_roster(workdir: &Workdir) -> Result<()> {
+    if !hubs::has_hub_accounts_file() {
         return Ok(());
     }
     let input = fetch_and_verify(workdir, Inbox::default(), None)?;
@@ -52,7 +52,7 @@ pub(super) fn fetch_roster(workdir: &Workdir) -> Result<()> {
 
 /// Posts the holder's packet. If a hub takes it, other officers and hubs no longer need the file.
 pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
-    if !hubs::are_configured() {
+    if !hubs::has_hub_accounts_file() {
         return Ok(());
     }
     let Some(state) = MergedInput::load(workdir)?.state else { return Ok(()) };
@@ -69,21 +69,21 @@ pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Resul
     posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
     outcome.warnings.append(&mut posted.warnings);
     if !posted.accepted_by.is_empty() {
-        remove_reached_readers(workdir, &state, &posted.accepted_by.join(", "), outcome);
+        mark_recipients_as_reached(workdir, &state, &posted.accepted_by.join(", "), outcome);
     }
     Ok(())
 }
 
 /// Takes those whom the hubs at `addresses` reach off the list of who must be given the file.
-fn remove_reached_readers(workdir: &Workdir, state: &ConsortiumState, addresses: &str, outcome: &mut StepOutcome) {
+fn mark_recipients_as_reached(workdir: &Workdir, state: &ConsortiumState, addresses: &str, outcome: &mut StepOutcome) {
     let roster = state.roster();
-    if outcome.remove_reader(ANY_HUB) {
+    if outcome.remove_packet_recipient(ANY_HUB) {
         outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
     }
 
     // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
     let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
-    if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_reader(&officer.role)) {
+    if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_packet_recipient(&officer.role)) {
         let file = files::quote_path(&workdir.packet_path());
         outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
     }

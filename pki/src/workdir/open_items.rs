@@ -82,7 +82,7 @@ impl PendingJoinRequest {
 
 impl PendingRosterProposal {
     /// Adds the signature if it is an officer's over this body, and returns whether it is.
-    pub(super) fn add_signature(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
+    pub(super) fn add_signature_if_valid(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
         let message = roster_signing_bytes(&roster.consortium(), self.body.version, &self.digest);
         let is_valid = packet::is_signed_by_officer(&message, signature, roster);
         if is_valid {

@@ -27,22 +27,22 @@ pub(super) struct PacketReader {
 }
 
 impl StepOutcome {
-    pub(super) fn add_reader(&mut self, name: &str, command: &str) {
+    pub(super) fn add_packet_recipient(&mut self, name: &str, command: &str) {
         if self.readers.iter().all(|reader| reader.name != name) {
             self.readers.push(PacketReader { name: name.to_owned(), command: command.to_owned() });
         }
     }
 
     /// Returns whether there was such a reader.
-    pub(super) fn remove_reader(&mut self, name: &str) -> bool {
+    pub(super) fn remove_packet_recipient(&mut self, name: &str) -> bool {
         let before = self.readers.len();
         self.readers.retain(|reader| reader.name != name);
         self.readers.len() < before
     }
 
     /// Adds a key holder who continues with the packet.
-    pub(super) fn add_holder_as_reader(&mut self, role: &str) {
-        self.add_reader(role, "cresset-pki continue PACKET");
+    pub(super) fn add_keyholder_as_recipient(&mut self, role: &str) {
+        self.add_packet_recipient(role, "cresset-pki continue PACKET");
     }
 
     pub(super) fn into_report(self, packet: &Path) -> CommandReport {

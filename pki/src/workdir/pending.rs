@@ -68,7 +68,7 @@ impl PendingParts {
             (PartKind::DECISION, Self::add_decision),
             (PartKind::PROPOSAL, Self::add_proposal),
             (PartKind::SIGNATURE, Self::add_signature),
-            (PartKind::POLICY, Self::add_policy),
+            (PartKind::POLICY, Self::add_policy_if_referenced),
         ];
 
         let mut pending = Self::default();
@@ -76,7 +76,7 @@ impl PendingParts {
             for (source, bytes) in inbox.parts(kind) {
                 if let Err(error) = add(&mut pending, source, bytes, chain) {
                     // Depending on where it came from, a bad part is an error, a warning, or a harmless leftover.
-                    pending.warnings.extend(handle_invalid_part(source, kind, bytes, error)?);
+                    pending.warnings.extend(classify_invalid_part(source, kind, bytes, error)?);
                 }
             }
         }
@@ -149,7 +149,7 @@ impl PendingParts {
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
             check_capacity(&self.requests, REQUESTS_MAX, "requests to join")?;
             self.requests.push(PendingJoinRequest {
-                path: source.exchange_file(),
+                path: source.path_if_loose_exchange_file(),
                 bytes: bytes.to_vec(),
                 applicant,
                 decisions: Vec::new(),
@@ -170,7 +170,7 @@ impl PendingParts {
         let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
         let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
         if is_listed && is_new && applicant::check_hub_request(bytes, &roster.consortium(), clock::now()).is_ok() {
-            self.admitted.push(AdmittedHubRequest { path: source.exchange_file(), bytes: bytes.to_vec(), body });
+            self.admitted.push(AdmittedHubRequest { path: source.path_if_loose_exchange_file(), bytes: bytes.to_vec(), body });
         }
     }
 
@@ -189,7 +189,7 @@ impl PendingParts {
         let new_keys = checked.filter(|checked| asks_for_new_keys(&body, hub) && !checked.ends_newer_key(chain));
 
         check_capacity(&self.renewals, REQUESTS_MAX, "renewal requests")?;
-        let path = source.exchange_file();
+        let path = source.path_if_loose_exchange_file();
         let domain = hub.domain.clone();
         self.renewals.push(PendingRenewal { path, bytes: bytes.to_vec(), digest, domain, body, new_keys });
         Ok(())
@@ -241,7 +241,7 @@ impl PendingParts {
     /// Whether the user should hear of a `decision` that matches no open request.
     fn should_report_missing_request(&self, source: &Source, decision: &ApprovalBody, roster: &VerifiedRoster) -> bool {
         // The decisions in a packet lapse with their request.
-        let is_settled = source.has_any(&[PartKind::JOIN_REQUEST])
+        let is_settled = source.has_part_of_kinds(&[PartKind::JOIN_REQUEST])
             || self.admitted.iter().any(|admitted| admitted.body.digest() == decision.request);
         if is_settled {
             return false;
@@ -264,7 +264,7 @@ impl PendingParts {
         }
         check_capacity(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
         let body = chain.check_unsigned(bytes, clock::now())?;
-        crate::root::review::check_proposal(chain, &body, bytes)?;
+        crate::root::review::check_proposed_root(chain, &body, bytes)?;
         self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
         Ok(())
     }
@@ -272,13 +272,13 @@ impl PendingParts {
     fn add_signature(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
         let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
         let roster = chain.effective();
-        if self.proposals.iter_mut().any(|open| open.add_signature(&signature, &roster)) || source.is_outdated {
+        if self.proposals.iter_mut().any(|open| open.add_signature_if_valid(&signature, &roster)) || source.is_outdated {
             return Ok(());
         }
         Err(PacketError::NoProposal(signature.role.escape_debug().to_string()).into())
     }
 
-    fn add_policy(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+    fn add_policy_if_referenced(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
         let digest = PolicyBundle::from_bytes(bytes)?.digest();
         let is_named = |body: &RosterBody| body.policy == Some(digest);
         if is_named(chain.effective().body()) || self.proposals.iter().any(|proposal| is_named(&proposal.body)) {
@@ -289,7 +289,7 @@ impl PendingParts {
 }
 
 /// Decides what a part that failed its check means: an error, a warning, or nothing if such parts are normally left over.
-fn handle_invalid_part(source: &Source, kind: PartKind, bytes: &[u8], error: PkiError) -> Result<Option<String>> {
+fn classify_invalid_part(source: &Source, kind: PartKind, bytes: &[u8], error: PkiError) -> Result<Option<String>> {
     let is_argument = source.origin == Origin::Argument;
     if !source.is_single_file && (source.is_outdated || read_creation_time(bytes).is_some_and(is_expired)) {
         let warning =

@@ -37,9 +37,9 @@ pub(super) fn draft_proposal(
     let mut builder = ProposalBuilder { state, holder, done, body, is_changed: false };
 
     // Apply the waiting changes to a copy of the current roster. Each that is valid sets `is_changed`.
-    builder.admit_approved(&current)?;
-    builder.renew_hub_keys()?;
-    builder.appoint_officers(&current)?;
+    builder.admit_approved_applicants(&current)?;
+    builder.confirm_and_renew_hub_keys()?;
+    builder.confirm_and_appoint_officers(&current)?;
     let root = builder.confirm_root_replacement()?;
     builder.renew_roster_if_due(&current)?;
     if !builder.is_changed {
@@ -74,17 +74,17 @@ struct ProposalBuilder<'a> {
 }
 
 impl ProposalBuilder<'_> {
-    fn admit_approved(&mut self, current: &VerifiedRoster) -> Result<()> {
+    fn admit_approved_applicants(&mut self, current: &VerifiedRoster) -> Result<()> {
         for request in self.state.pending.requests.iter().filter(|request| request.is_approved(current)) {
             let mut changed = self.body.clone();
             request.admit(current, &mut changed)?;
-            self.accept_if_valid(&request.applicant.name(), changed)?;
+            self.accept_if_valid(&request.applicant.display_name(), changed)?;
         }
         Ok(())
     }
 
     /// Applies, for each hub, the newest request for new keys that the officer confirms.
-    fn renew_hub_keys(&mut self) -> Result<()> {
+    fn confirm_and_renew_hub_keys(&mut self) -> Result<()> {
         let changeover = UnixSeconds(self.body.issued.0.saturating_add(CHANGEOVER_SECONDS));
         let mut confirmed_hubs = BTreeSet::new();
         for renewal in &self.state.pending.renewals {
@@ -110,7 +110,7 @@ impl ProposalBuilder<'_> {
     }
 
     /// Adds or replaces each officer whose offer the holder confirms.
-    fn appoint_officers(&mut self, current: &VerifiedRoster) -> Result<()> {
+    fn confirm_and_appoint_officers(&mut self, current: &VerifiedRoster) -> Result<()> {
         for offer in &self.state.pending.offers {
             let role = &offer.officer.role;
             let is_taken = current.body().officers.iter().any(|officer| officer.role == *role);
@@ -119,7 +119,7 @@ impl ProposalBuilder<'_> {
 
             if consent::ask_yes_no("Anybody can write an offer. Did the appointed officer read you these digests?") {
                 let mut changed = self.body.clone();
-                set_officer(&mut changed, &offer.officer);
+                set_officer_and_raise_quorum(&mut changed, &offer.officer);
                 self.accept_if_valid(role, changed)?;
             }
         }
@@ -149,7 +149,7 @@ impl ProposalBuilder<'_> {
     fn accept_if_valid(&mut self, name: &str, mut changed: RosterBody) -> Result<()> {
         let chain = &self.state.chain;
         roster::encrypt_groups(chain, &mut changed, self.holder)?;
-        match chain.check_unsigned(&roster::encode_next(chain, &changed)?, clock::now()) {
+        match chain.check_unsigned(&roster::encode_next_roster(chain, &changed)?, clock::now()) {
             Ok(_) => {
                 self.body = changed;
                 self.is_changed = true;
@@ -171,7 +171,7 @@ fn confirm_renewal(domain: &str, digest: &[u8]) -> bool {
 /// Shows each handover to a new root, and returns the first that the officer confirms.
 fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
     for handover in &state.new_root.handovers {
-        eprintln!("The root hands over to a new root\n{}", root::review::describe(&handover.terms.new).join("\n"));
+        eprintln!("The root hands over to a new root\n{}", root::review::describe_ca_keys(&handover.terms.new).join("\n"));
         if consent::ask_yes_no("Did the holder of the new root read you this key?") {
             return Some(handover.clone());
         }
@@ -180,7 +180,7 @@ fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
 }
 
 /// Adds or replaces an officer, and raises the quorum if it would no longer be a majority.
-fn set_officer(body: &mut RosterBody, officer: &Officer) {
+fn set_officer_and_raise_quorum(body: &mut RosterBody, officer: &Officer) {
     body.officers.retain(|other| other.role != officer.role);
     body.officers.push(officer.clone());
     body.officers.sort_by(|a, b| a.role.cmp(&b.role));

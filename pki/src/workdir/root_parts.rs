@@ -14,7 +14,7 @@ use crate::certificate::parse;
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::files;
-use crate::root::review::{check_offer, is_retired, parse_certificate_key, parse_handover, parse_offer};
+use crate::root::review::{check_offer, is_retired_root_key, parse_certificate_key, parse_handover, parse_offer};
 
 /// How long packets carry an offer that the old root has not answered.
 const OFFER_DAYS: u64 = 30;
@@ -44,7 +44,7 @@ impl RootReplacement {
         // Handovers come first, so that an offer which one of them answers is not listed as open.
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
             for (source, bytes) in list_parts_named_first(inbox, kind) {
-                if let Err(error) = replacement.add_part(bytes, chain, known) {
+                if let Err(error) = replacement.add_valid_offer_or_handover(bytes, chain, known) {
                     warnings.extend(format_warning_if_named(source, &error));
                 }
             }
@@ -65,7 +65,7 @@ impl RootReplacement {
     }
 
     /// Verifies an encoded offer or handover, and keeps it unless it is known or its replacement is complete.
-    fn add_part(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
+    fn add_valid_offer_or_handover(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
         let roster = chain.effective();
         let handover = parse_handover(bytes);
         let new = match &handover {
@@ -74,7 +74,7 @@ impl RootReplacement {
         };
 
         // Left over from a replacement that is complete.
-        if new.root_digest() == roster.body().root_certificate || is_retired(chain, &parse_certificate_key(&new.root)?)
+        if new.root_digest() == roster.body().root_certificate || is_retired_root_key(chain, &parse_certificate_key(&new.root)?)
         {
             return Ok(());
         }

@@ -24,11 +24,11 @@ pub(super) fn offer_new_root(holder: &Keyholder, state: &mut ConsortiumState, ou
         "Your packet offers a new root. Read its key to the old root's holder and the officers by telephone:"
             .to_owned(),
     );
-    outcome.done.extend(review::describe(&new));
+    outcome.done.extend(review::describe_ca_keys(&new));
 
     // An offer that has become a handover no longer needs the old root.
     if state.new_root.offers.contains(&new) {
-        outcome.add_holder_as_reader(OLD_ROOT);
+        outcome.add_keyholder_as_recipient(OLD_ROOT);
     }
     Ok(())
 }
@@ -52,7 +52,7 @@ fn find_or_create_offer(
 }
 
 /// Signs the handover to the offer that the holder confirms. Does nothing unless the holder has the current root key.
-pub(super) fn sign_handover(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
+pub(super) fn confirm_and_sign_handover(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
     if state.new_root.offers.is_empty() {
         return Ok(());
     }
@@ -62,7 +62,7 @@ pub(super) fn sign_handover(holder: &Keyholder, state: &mut ConsortiumState, out
     }
 
     let is_confirmed = |new: &CaCertificates| {
-        eprintln!("Offer of a new root, which anybody can write\n{}", review::describe(new).join("\n"));
+        eprintln!("Offer of a new root, which anybody can write\n{}", review::describe_ca_keys(new).join("\n"));
         consent::ask_yes_no(handover::QUESTION)
     };
     let Some(at) = state.new_root.offers.iter().position(is_confirmed) else { return Ok(()) };

@@ -22,7 +22,7 @@ use super::pending::PendingParts;
 use super::root_parts::RootReplacement;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, check_issued, not_after, public_key};
+use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, public_key};
 use crate::clock;
 use crate::error::Result;
 use crate::{files, issue, packet};
@@ -58,7 +58,7 @@ impl ConsortiumState {
     }
 
     /// The key for which the hub has requested a certificate, unless a known certificate answers that request.
-    pub(super) fn requested_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
+    pub(super) fn find_key_awaiting_certificate(&self, hub: &HubEntry) -> Option<P384PublicKey> {
         let (key, not_before) = self.pending.find_certificate_request(hub)?;
         if let Some(certificate) = self.certificates.hubs.get(&p384_spki_digest(key)) {
             let issued = not_after(certificate).0.saturating_sub(HUB_DAYS * SECONDS_PER_DAY);
@@ -73,14 +73,14 @@ impl ConsortiumState {
     pub(super) fn find_key_to_certify(&self, hub: &HubEntry) -> Option<P384PublicKey> {
         let expiring =
             self.find_hub_certificate(hub).filter(|one| expires_within_days(not_after(one), HUB_RENEWAL_DAYS));
-        self.requested_key(hub).or_else(|| public_key(expiring?).ok())
+        self.find_key_awaiting_certificate(hub).or_else(|| public_key(expiring?).ok())
     }
 
     /// Writes the holder's packet, and the files in the exchange folder that other commands read.
     pub(super) fn save(&self, workdir: &Workdir) -> Result<()> {
         // The issuing service may have stored a newer roster since this command started.
         let stored = workdir.load_stored_chain(&self.roster().consortium())?;
-        let newest = super::longer_chain(stored, self.chain.clone())?;
+        let newest = super::choose_longer_consistent_chain(stored, self.chain.clone())?;
         super::save_chain(&newest)?;
         files::write_if_changed(&workdir.shared_roster_path(), &newest.to_file().to_bytes())?;
         for (name, certificate) in [(ROOT_FILE, &self.certificates.root), (ISSUING_FILE, &self.certificates.issuing)] {
@@ -88,10 +88,10 @@ impl ConsortiumState {
                 files::write_if_changed(&workdir.exchange.join(name), &encode_pem(certificate)?)?;
             }
         }
-        files::write_if_changed(&workdir.packet_path(), &self.to_packet(workdir)?.to_bytes())
+        files::write_if_changed(&workdir.packet_path(), &self.build_packet(workdir)?.to_bytes())
     }
 
-    fn to_packet(&self, workdir: &Workdir) -> Result<Packet> {
+    fn build_packet(&self, workdir: &Workdir) -> Result<Packet> {
         let mut packet = match self.chain.current().version().0 {
             0 => FoundingParts::read(&workdir.exchange)?.to_packet(),
             _ => Packet::default(),
@@ -125,7 +125,7 @@ impl ConsortiumState {
         for hub in roster.active_hubs() {
             // Skip a hub whose certificate is unknown, expired, or not from the present issuing CA.
             let Some(leaf) = self.find_hub_certificate(hub) else { continue };
-            if check_issued(leaf, issuing, now).is_err() {
+            if verify_issuer_and_validity(leaf, issuing, now).is_err() {
                 continue;
             }
 

@@ -24,7 +24,7 @@ const DATES_SHOWN: usize = 8;
 pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
     // Gather and verify the news, from the exchange folder and from any connected hubs. This command takes neither
     // extra files nor a consortium id, hence the empty arguments.
-    let workdir = Workdir::require()?;
+    let workdir = Workdir::find_or_fail()?;
     let inbox = Inbox::read(&workdir, &[])?;
     let input = online::fetch_and_verify(&workdir, inbox, None)?;
     let now = clock::now();
@@ -64,8 +64,8 @@ struct ConsortiumStatus {
 fn load_consortium_status(workdir: &Workdir, state: &ConsortiumState, now: UnixSeconds) -> Result<ConsortiumStatus> {
     // Temporary suspensions are not in the roster. Look for their files in both folders.
     let suspended = SuspendedHubs::load_suspensions(&state.chain, &[], &[&workdir.exchange, Path::new(".")])?;
-    let mut lines = roster::describe(&state.chain, &suspended, now);
-    let roster = Some(roster::to_json(&state.chain, &suspended, now));
+    let mut lines = roster::describe_current_roster(&state.chain, &suspended, now);
+    let roster = Some(roster::current_roster_to_json(&state.chain, &suspended, now));
 
     let deadlines = expiry::collect_deadlines(workdir, state);
     let unknown_certificates = expiry::list_unknown_certificates(state);

@@ -42,8 +42,8 @@ pub(crate) struct ContinueArguments {
 /// turns, passing a file (the packet) from one to the next. This verifies what the user has received, does every
 /// step that waits for their role, writes their own packet, and reports who must act next.
 pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<CommandReport> {
-    let workdir = Workdir::require()?;
-    let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
+    let workdir = Workdir::find_or_fail()?;
+    let evidence = EvidenceDocument::hash_files(&arguments.evidence)?;
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
 
     // Gather and verify the input: the named files, the exchange folder, and any connected hubs.
@@ -64,11 +64,11 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
             done: &mut outcome.done,
             warnings: &outcome.warnings,
         };
-        officer.run_if_officer(&evidence, arguments.history_days)?;
+        officer.approve_and_sign_if_officer(&evidence, arguments.history_days)?;
 
         // Anybody can complete a roster that has enough signatures. Do that first, so that a CA's holder
         // can certify newly admitted hubs in the same run.
-        let mut state = assemble_roster(&workdir, state, &mut outcome)?;
+        let mut state = adopt_roster_with_quorum(&workdir, state, &mut outcome)?;
         run_authority_steps(&workdir, holder, &mut state, &mut outcome)?;
         state.save(&workdir)?;
     }
@@ -106,7 +106,7 @@ fn run_authority_steps(
     match workdir.role.as_str() {
         ISSUING => authority_steps::issue_due_certificates(workdir, holder, state, outcome)?,
         ROOT => {
-            root_steps::sign_handover(&holder, state, outcome)?;
+            root_steps::confirm_and_sign_handover(&holder, state, outcome)?;
             // A handover renews the issuing CA's certificate too.
             if state.new_root.handovers.is_empty() {
                 authority_steps::renew_issuing_certificate(&holder, state, outcome)?;
@@ -128,7 +128,7 @@ pub(super) fn store_input_and_run_founding(
         && workdir.role == ISSUING
     {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
-        rollback::check_no_rollback(holder, &state.chain)?;
+        rollback::reject_rollback_and_record_version(holder, &state.chain)?;
     }
 
     input.store(workdir)?;
@@ -171,7 +171,7 @@ fn report_founding(workdir: &Workdir, id: &ConsortiumId, outcome: &mut StepOutco
     let summary = files::quote_path(&workdir.exchange.join("summary.txt"));
     outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
     if workdir.role != ISSUING {
-        outcome.add_reader(ISSUING, "cresset-pki continue PACKET --consortium ID");
+        outcome.add_packet_recipient(ISSUING, "cresset-pki continue PACKET --consortium ID");
     }
 }
 
@@ -189,9 +189,9 @@ pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) 
     let overview = TaskOverview::from_input(workdir, &MergedInput::load(workdir)?)?;
     match &overview.reader {
         Some(role) if overview.needs_init => {
-            outcome.add_reader(role, &format!("cresset-pki init PACKET --role {role} --module FILE"));
+            outcome.add_packet_recipient(role, &format!("cresset-pki init PACKET --role {role} --module FILE"));
         }
-        Some(role) => outcome.add_holder_as_reader(role),
+        Some(role) => outcome.add_keyholder_as_recipient(role),
         None => {}
     }
     outcome.overview = overview;
@@ -199,7 +199,7 @@ pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) 
 }
 
 /// Adds the proposal that a quorum has signed to the chain, and returns the state under the newest roster.
-fn assemble_roster(
+fn adopt_roster_with_quorum(
     workdir: &Workdir,
     mut state: ConsortiumState,
     outcome: &mut StepOutcome,
@@ -218,12 +218,12 @@ fn assemble_roster(
 
     // What is still open depends on the roster, so verify the input again.
     let state = MergedInput::load(workdir)?.state.unwrap_or(state);
-    add_roster_readers(workdir, &previous, &state, outcome);
+    add_new_roster_recipients(workdir, &previous, &state, outcome);
     Ok(state)
 }
 
 /// Lists who must be given the packet with the roster that follows `previous`.
-fn add_roster_readers(
+fn add_new_roster_recipients(
     workdir: &Workdir,
     previous: &VerifiedRoster,
     state: &ConsortiumState,
@@ -236,13 +236,13 @@ fn add_roster_readers(
     let issuing_needs_packet = workdir.role != ISSUING && !(has_hubs && roster.extensions().desk().is_some());
 
     // Readers are listed once, in order. The issuing CA comes before the hubs only if one waits for a certificate.
-    if issuing_needs_packet && roster.active_hubs().any(|hub| state.requested_key(hub).is_some()) {
-        outcome.add_holder_as_reader(ISSUING);
+    if issuing_needs_packet && roster.active_hubs().any(|hub| state.find_key_awaiting_certificate(hub).is_some()) {
+        outcome.add_keyholder_as_recipient(ISSUING);
     }
     if has_hubs {
-        outcome.add_reader(ANY_HUB, "cresset roster import PACKET");
+        outcome.add_packet_recipient(ANY_HUB, "cresset roster import PACKET");
     }
     if issuing_needs_packet {
-        outcome.add_holder_as_reader(ISSUING);
+        outcome.add_keyholder_as_recipient(ISSUING);
     }
 }

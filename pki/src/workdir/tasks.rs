@@ -48,7 +48,7 @@ impl TaskOverview {
             Some(state) => {
                 overview.add_officer_tasks(workdir, state);
                 overview.add_certificate_tasks(workdir, state);
-                overview.add_deadlines(workdir, state);
+                overview.add_expiry_warnings(workdir, state);
             }
             None => overview.add_founding_task(workdir)?,
         }
@@ -289,7 +289,7 @@ impl TaskOverview {
         }
     }
 
-    fn add_deadlines(&mut self, workdir: &Workdir, state: &ConsortiumState) {
+    fn add_expiry_warnings(&mut self, workdir: &Workdir, state: &ConsortiumState) {
         if state.roster().extensions().renewal.is_none() {
             self.warnings.push(NO_RENEWAL_WARNING.to_owned());
         }
@@ -297,7 +297,7 @@ impl TaskOverview {
     }
 
     fn add_join_request_task(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
-        let name = request.applicant.name();
+        let name = request.applicant.display_name();
         let file = format_file_suffix(request.path.as_deref());
         let approved = request.approver_roles();
         if let Some(rejection) = request.rejection() {

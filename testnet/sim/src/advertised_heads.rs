@@ -17,13 +17,13 @@ impl AdvertisedHeads {
         self.pending.push(head);
     }
 
-    pub(super) fn digest(&mut self) -> HeadRangeDigest {
+    pub(super) fn refresh_digest(&mut self) -> HeadRangeDigest {
         self.apply_pending();
         *self.cached_digest.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
     }
 
     pub(super) fn answer_comparison_request(&mut self, request: &HeadRangeDigest) -> HeadsComparison {
-        let whole = self.digest();
+        let whole = self.refresh_digest();
         if (whole.after, whole.through) != (request.after, request.through) {
             HeadsComparison::answer(&self.table, request)
         } else if whole == *request {
@@ -33,7 +33,7 @@ impl AdvertisedHeads {
         }
     }
 
-    pub(super) fn follow_up(&mut self, answer: HeadsComparison) -> ComparisonFollowUp {
+    pub(super) fn follow_up_comparison(&mut self, answer: HeadsComparison) -> ComparisonFollowUp {
         self.apply_pending();
         answer.follow_up(&self.table)
     }

@@ -102,9 +102,9 @@ impl Archive {
             return Some(on);
         }
 
-        let before = here.frontier_at(first.0);
+        let before = here.compute_frontier_at(first.0);
         let elsewhere =
-            |branch: &Branch| branch.holds_entries_at(first, entries.clone()) && branch.frontier_at(first.0) == before;
+            |branch: &Branch| branch.holds_entries_at(first, entries.clone()) && branch.compute_frontier_at(first.0) == before;
         self.branches.iter().position(elsewhere).map(|at| BranchNo(at as u8))
     }
 
@@ -113,12 +113,12 @@ impl Archive {
     }
 
     /// Compact range over the first leaves of a branch.
-    pub(super) fn frontier(&self, branch: BranchNo, size: u64) -> Frontier {
-        self.branches.get(usize::from(branch.0)).map_or_else(Frontier::new, |branch| branch.frontier_at(size))
+    pub(super) fn compute_frontier(&self, branch: BranchNo, size: u64) -> Frontier {
+        self.branches.get(usize::from(branch.0)).map_or_else(Frontier::new, |branch| branch.compute_frontier_at(size))
     }
 
     /// The head that was released for a size.
-    pub(super) fn head(&self, branch: BranchNo, size: u64) -> Option<Arc<ReleasedHead>> {
+    pub(super) fn find_released_head(&self, branch: BranchNo, size: u64) -> Option<Arc<ReleasedHead>> {
         self.branches.get(usize::from(branch.0))?.heads.get(&size).cloned()
     }
 
@@ -130,7 +130,7 @@ impl Archive {
     pub(super) fn root(&self, branch: BranchNo, size: u64) -> Option<NodeHash> {
         let held = self.branches.get(usize::from(branch.0)).filter(|held| held.entries.len() as u64 >= size)?;
         let released = held.heads.get(&size).map(|head| head.signed.checkpoint.root);
-        released.or_else(|| Some(held.frontier_at(size).root()))
+        released.or_else(|| Some(held.compute_frontier_at(size).root()))
     }
 
     pub(super) fn node(&self, branch: BranchNo, level: u8, index: u64) -> Option<NodeHash> {
@@ -178,7 +178,7 @@ impl Branch {
         out
     }
 
-    fn frontier_at(&self, size: u64) -> Frontier {
+    fn compute_frontier_at(&self, size: u64) -> Frontier {
         let levels = (0..u64::BITS as u8).rev().filter(|level| size >> level & 1 == 1);
         // The perfect subtree of a set bit begins where the higher bits end.
         let hash = |level: u8| self.tree.node(level, (size >> level) - 1).unwrap_or(NodeHash([0; 32]));
@@ -193,7 +193,7 @@ mod tests {
     use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 
     use super::super::founding::HubNo;
-    use super::super::signature::sign;
+    use super::super::signature::sign_checkpoint;
     use super::*;
 
     fn entry(number: u8) -> Arc<Entry> {
@@ -209,8 +209,8 @@ mod tests {
         leaves.iter().for_each(|entry| frontier.append(entry.leaf.hash()));
         let hub = HubNo(0);
         let checkpoint = Checkpoint { origin: hub.origin(), size: frontier.size(), root: frontier.root() };
-        let signed = sign(&hub.keys(), checkpoint, UnixSeconds(1));
-        ReleasedHead { note: signed.to_note(&hub.keys()), signed }
+        let signed = sign_checkpoint(&hub.derive_log_keys(), checkpoint, UnixSeconds(1));
+        ReleasedHead { note: signed.to_note(&hub.derive_log_keys()), signed }
     }
 
     #[test]
@@ -223,8 +223,8 @@ mod tests {
         assert!(!archive.add_released_leaves(main, LeafIndex(3), &one[3..], head(&one)).forks);
         let fork = archive.add_released_leaves(main, LeafIndex(3), &other[3..], head(&other));
         assert!(fork.forks && fork.branch != main);
-        assert_eq!(archive.frontier(fork.branch, 5).root(), head(&other).signed.checkpoint.root);
-        assert_eq!(archive.frontier(fork.branch, 3), archive.frontier(main, 3));
+        assert_eq!(archive.compute_frontier(fork.branch, 5).root(), head(&other).signed.checkpoint.root);
+        assert_eq!(archive.compute_frontier(fork.branch, 3), archive.compute_frontier(main, 3));
         let entries = || other[3..].iter().map(Arc::as_ref);
         assert_eq!(archive.find_branch(main, LeafIndex(3), entries()), Some(fork.branch));
         assert_eq!(archive.find_branch(main, LeafIndex(4), entries()), None);

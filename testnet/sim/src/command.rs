@@ -64,7 +64,7 @@ struct CampaignStats {
 }
 
 /// Runs the simulation. If an invariant is violated, prints the trace and returns an error with the seed.
-pub fn run(arguments: &SimulateArgs) -> Result<()> {
+pub fn run_simulation_command(arguments: &SimulateArgs) -> Result<()> {
     if arguments.hubs < 2 {
         bail!("a simulation has at least 2 hubs");
     }
@@ -76,11 +76,11 @@ pub fn run(arguments: &SimulateArgs) -> Result<()> {
         _ if arguments.kept => run_regression_seeds(),
         (None, None) => run_one_seed(arguments),
         (Some(_), None) => run_campaign(arguments, arguments.seed.unwrap_or(1), until(0)),
-        (_, Some(minutes)) => run_campaign(arguments, arguments.seed.unwrap_or_else(fresh_seed), until(minutes)),
+        (_, Some(minutes)) => run_campaign(arguments, arguments.seed.unwrap_or_else(derive_seed_from_clock), until(minutes)),
     }
 }
 
-fn fresh_seed() -> u64 {
+fn derive_seed_from_clock() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
 }
 
@@ -121,7 +121,7 @@ fn simulate_with_progress(plan: SimulationPlan, trace_lines: usize, began: Insta
     };
 
     // Start inside the thread pool, so that sequential steps need not wake another thread.
-    let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_trace_line_limit(trace_lines).run(progress));
+    let outcome = rayon::scope(|_| World::new(plan).with_parallel_execution().with_trace_line_limit(trace_lines).run(progress));
     if show_progress {
         eprintln!();
     }
@@ -161,7 +161,7 @@ fn print_summary(plan: &SimulationPlan, outcome: &SimulationStats) {
 
 /// Simulates consecutive seeds until `until` is met, and prints their summed statistics.
 fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<()> {
-    let total = collect_campaign_stats(arguments, first_seed, until)?;
+    let total = simulate_seeds_and_sum_stats(arguments, first_seed, until)?;
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&total)?);
     } else {
@@ -171,7 +171,7 @@ fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition)
 }
 
 /// Simulates consecutive seeds and sums their statistics, with a progress line on a terminal.
-fn collect_campaign_stats(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<CampaignStats> {
+fn simulate_seeds_and_sum_stats(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<CampaignStats> {
     let began = Instant::now();
     let show_progress = std::io::stderr().is_terminal();
     let total = Mutex::new(CampaignStats { hubs: arguments.hubs, first_seed, ..CampaignStats::default() });

@@ -28,13 +28,13 @@ impl<T: Clone> JournaledValue<T> {
     }
 
     /// The value as a running process reads it.
-    pub(super) fn read(&self) -> &T {
+    pub(super) fn latest_value(&self) -> &T {
         self.unsynced.last().unwrap_or(&self.synced)
     }
 
     /// One atomic step.
     pub(super) fn apply_unsynced_change(&mut self, change: impl FnOnce(&mut T)) {
-        let mut value = self.read().clone();
+        let mut value = self.latest_value().clone();
         change(&mut value);
         self.unsynced.push(value);
     }
@@ -48,7 +48,7 @@ impl<T: Clone> JournaledValue<T> {
     }
 
     /// Simulates a power failure, which keeps a random prefix of the unsynced writes.
-    pub(super) fn crash(&mut self, random: &mut SeededRandom) {
+    pub(super) fn simulate_power_failure(&mut self, random: &mut SeededRandom) {
         let kept = random.next_below(self.unsynced.len() as u64 + 1) as usize;
         self.unsynced.truncate(kept);
         self.sync();
@@ -142,9 +142,9 @@ mod tests {
             value.sync();
             value.apply_unsynced_change(|value| *value = 2);
             value.apply_unsynced_change(|value| *value = 3);
-            assert_eq!(*value.read(), 3);
-            value.crash(&mut SeededRandom::new(seed));
-            kept[*value.read()] += 1;
+            assert_eq!(*value.latest_value(), 3);
+            value.simulate_power_failure(&mut SeededRandom::new(seed));
+            kept[*value.latest_value()] += 1;
         }
         assert!(kept[0] == 0 && kept[1] > 10 && kept[2] > 10 && kept[3] > 10, "{kept:?}");
     }

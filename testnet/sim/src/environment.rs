@@ -33,8 +33,8 @@ impl SimEnvironment {
             links: Links::generate(plan.hubs, plan.seed),
             failure_rates: plan.failure_rates,
             injected_bug: plan.injected_bug,
-            keys: founding::hubs(plan.hubs).map(HubNo::keys).collect(),
-            archives: founding::hubs(plan.hubs).map(|_| RwLock::default()).collect(),
+            keys: founding::hub_numbers(plan.hubs).map(HubNo::derive_log_keys).collect(),
+            archives: founding::hub_numbers(plan.hubs).map(|_| RwLock::default()).collect(),
             forked: RwLock::default(),
         }
     }

@@ -120,7 +120,7 @@ impl Gossip {
     }
 
     /// Converts the message into an input for the sync engine.
-    pub(super) fn to_sync_input(&self, from: HubNo, directory: &LogDirectory) -> SyncEngineInput {
+    pub(super) fn verify_and_build_sync_input(&self, from: HubNo, directory: &LogDirectory) -> SyncEngineInput {
         let examine = || {
             let log = Announcement::peek_log(&self.bytes)?;
             Some(AnnouncementCheck { log, result: Announcement::verify(&self.bytes, directory, &KeyedHash) })

@@ -32,19 +32,19 @@ const RETRY_MS: Millis = 1_000;
 impl World {
     pub(super) fn schedule_plan(&mut self) {
         let active = self.plan.active_ms;
-        for hub in founding::hubs(self.plan.hubs) {
+        for hub in founding::hub_numbers(self.plan.hubs) {
             self.schedule_intervention(0, SimIntervention::Start(hub));
         }
         for _ in 0..self.plan.publishes {
             let at = self.random.next_below(active);
             let hub = self.pick_hub();
             // Now and then more than one package's worth, so that catching up crosses package boundaries.
-            let most = if self.random.chance(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
+            let most = if self.random.next_bool_per_mille(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
             let leaves = 1 + self.random.next_below(most);
-            let urgent = self.random.chance(300);
-            self.hubs[hub.index()].schedule(at, Event::Publish { leaves: leaves as u32, urgent });
+            let urgent = self.random.next_bool_per_mille(300);
+            self.hubs[hub.index()].schedule_event(at, Event::Publish { leaves: leaves as u32, urgent });
         }
-        self.schedule_liars();
+        self.pick_and_schedule_malicious_hubs();
         self.schedule_faults();
         self.schedule_intervention(active, SimIntervention::Calm);
     }
@@ -58,18 +58,18 @@ impl World {
             fault if self.is_calm && fault.is_fault() => {}
 
             SimIntervention::Start(hub) => self.start_hub_if_stopped(hub),
-            SimIntervention::Leave(hub) => self.take_offline(hub),
+            SimIntervention::Leave(hub) => self.take_hub_offline_temporarily(hub),
 
             // A restored hub needs its peers, so a partition waits until it has recovered.
-            SimIntervention::Split(side) if self.is_any_hub_recovering() => self.postpone(SimIntervention::Split(side)),
+            SimIntervention::Split(side) if self.refresh_recovery_status() => self.postpone_unless_faults_ended(SimIntervention::Split(side)),
             SimIntervention::Split(side) => self.start_partition(side),
             SimIntervention::Heal => self.heal_partition(),
 
             // Operating mistakes and attacks. A twin is a second process that writes the same log.
             SimIntervention::Copy(hub) => self.back_up_disk(hub),
-            SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
-            SimIntervention::AddTwin(hub) => self.add_twin(hub),
-            SimIntervention::EndTwin(hub) => self.end_twin(hub),
+            SimIntervention::Restore { hub, with_fence } => self.restore_disk_or_postpone(hub, with_fence),
+            SimIntervention::AddTwin(hub) => self.start_duplicate_writer_if_possible(hub),
+            SimIntervention::EndTwin(hub) => self.stop_duplicate_writer_when_safe(hub),
 
             // An operator lets a hub sign without waiting for its peers to check its log.
             SimIntervention::OpenGate(hub) => self.override_startup_check_if_safe(hub),
@@ -83,7 +83,7 @@ impl World {
 
             // The run's own progress: end the faults, and check periodically whether the hubs agree.
             SimIntervention::Calm => self.end_fault_phase(),
-            SimIntervention::Look => self.advance_phase(),
+            SimIntervention::Look => self.update_phase_and_schedule_recheck(),
         }
     }
 
@@ -96,7 +96,7 @@ impl World {
 
     /// Lets a hub misbehave from the current size of its log on.
     fn make_malicious(&mut self, hub: HubNo, behaviour: MaliciousBehaviour) {
-        let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
+        let size = self.hubs[hub.index()].disk.own.latest_value().signed.map_or(0, |head| head.size.0);
         self.hubs[hub.index()].liar = Some(MaliciousHub::new(behaviour, size));
         self.record_observation(hub, HubObservation::Lies(behaviour.description()));
     }
@@ -105,10 +105,10 @@ impl World {
     fn back_up_disk(&mut self, hub: HubNo) {
         let disk = &self.hubs[hub.index()].disk;
         let copy = Disk {
-            own: JournaledValue::new(disk.own.read().clone()),
+            own: JournaledValue::new(disk.own.latest_value().clone()),
             mirrors: disk.mirrors.clone(),
             evidence: disk.evidence.clone(),
-            fence: JournaledValue::new(*disk.fence.read()),
+            fence: JournaledValue::new(*disk.fence.latest_value()),
         };
         self.copies.insert(hub, copy);
     }
@@ -117,15 +117,15 @@ impl World {
     fn end_fault_phase(&mut self) {
         self.is_calm = true;
         self.heal_partition();
-        for hub in founding::hubs(self.plan.hubs) {
-            self.hubs[hub.index()].schedule(self.now, Event::Arm(None));
+        for hub in founding::hub_numbers(self.plan.hubs) {
+            self.hubs[hub.index()].schedule_event(self.now, Event::Arm(None));
             self.start_hub_if_stopped(hub);
         }
 
         self.schedule_intervention(self.now + RETRY_MS, SimIntervention::Look);
     }
 
-    fn schedule_liars(&mut self) {
+    fn pick_and_schedule_malicious_hubs(&mut self) {
         let active = self.plan.active_ms;
         for _ in 0..self.plan.faults.liars {
             let mut liars = self.checker.liars.clone();
@@ -154,7 +154,7 @@ impl World {
         self.schedule_partitions(faults.partitions, active_ms);
         self.schedule_clock_jumps(faults.clock_jumps, active_ms);
         self.schedule_restores(faults.restores, active_ms);
-        self.schedule_twins(faults.twins, active_ms);
+        self.schedule_duplicate_writers(faults.twins, active_ms);
     }
 
     /// Schedules power failures, each at a random step of a hub's writer.
@@ -163,7 +163,7 @@ impl World {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_hub();
             let point = *self.random.pick(&CrashPoint::ALL);
-            self.hubs[hub.index()].schedule(at, Event::Arm(Some(point)));
+            self.hubs[hub.index()].schedule_event(at, Event::Arm(Some(point)));
         }
     }
 
@@ -181,8 +181,8 @@ impl World {
         for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let mut side = BTreeSet::new();
-            for hub in founding::hubs(self.plan.hubs) {
-                if self.random.chance(500) {
+            for hub in founding::hub_numbers(self.plan.hubs) {
+                if self.random.next_bool_per_mille(500) {
                     side.insert(hub);
                 }
             }
@@ -197,7 +197,7 @@ impl World {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_hub();
             let by_seconds = self.random.next_below(7_200) as i64 - 3_600;
-            self.hubs[hub.index()].schedule(at, Event::SetClock { by_seconds });
+            self.hubs[hub.index()].schedule_event(at, Event::SetClock { by_seconds });
         }
     }
 
@@ -205,7 +205,7 @@ impl World {
     fn schedule_restores(&mut self, count: usize, active_ms: Millis) {
         for _ in 0..count {
             let hub = self.pick_honest_hub();
-            let with_fence = self.random.chance(500);
+            let with_fence = self.random.next_bool_per_mille(500);
             let copied_at = self.random.next_below(active_ms / 2);
             self.schedule_intervention(copied_at, SimIntervention::Copy(hub));
             self.schedule_after_delay(copied_at, 5_000..active_ms / 2, SimIntervention::Restore { hub, with_fence });
@@ -213,7 +213,7 @@ impl World {
     }
 
     /// Schedules twins: second processes that write a hub's log for up to a minute.
-    fn schedule_twins(&mut self, count: usize, active_ms: Millis) {
+    fn schedule_duplicate_writers(&mut self, count: usize, active_ms: Millis) {
         for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_honest_hub();
@@ -222,12 +222,12 @@ impl World {
         }
     }
 
-    fn take_offline(&mut self, hub: HubNo) {
-        if self.is_any_hub_recovering() {
-            return self.postpone(SimIntervention::Leave(hub));
+    fn take_hub_offline_temporarily(&mut self, hub: HubNo) {
+        if self.refresh_recovery_status() {
+            return self.postpone_unless_faults_ended(SimIntervention::Leave(hub));
         }
         if self.hubs[hub.index()].node.is_some() {
-            self.hubs[hub.index()].stop(self.now);
+            self.hubs[hub.index()].simulate_power_off(self.now);
             self.update_sessions();
             self.schedule_after_delay(self.now, 1_000..60_000, SimIntervention::Start(hub));
         }
@@ -242,17 +242,17 @@ impl World {
     }
 
     /// Stops a hub and puts its old disk back, or tries again later if the hub could not recover from that now.
-    fn restore(&mut self, hub: HubNo, with_fence: bool) {
+    fn restore_disk_or_postpone(&mut self, hub: HubNo, with_fence: bool) {
         let needed = if with_fence { 1 } else { answers_needed(self.plan.hubs) };
         if !self.is_idle_in_healthy_network(hub)
-            || self.is_any_hub_recovering()
+            || self.refresh_recovery_status()
             || !self.can_recover_from_peers(hub, needed)
         {
-            return self.postpone(SimIntervention::Restore { hub, with_fence });
+            return self.postpone_unless_faults_ended(SimIntervention::Restore { hub, with_fence });
         }
 
         let Some(copy) = self.copies.remove(&hub) else { return };
-        self.hubs[hub.index()].stop(self.now);
+        self.hubs[hub.index()].simulate_power_off(self.now);
         self.replace_disk(hub, copy, with_fence);
 
         self.recovering_hub = Some(hub);
@@ -272,29 +272,29 @@ impl World {
         let fence = if with_fence { copy.fence } else { disk.fence.clone() };
         *disk = Disk { fence, ..copy };
 
-        let size = disk.own.read().signed.map_or(0, |head| head.size.0);
+        let size = disk.own.latest_value().signed.map_or(0, |head| head.size.0);
         self.record_observation(hub, HubObservation::Restored { size, with_fence });
     }
 
-    fn add_twin(&mut self, hub: HubNo) {
+    fn start_duplicate_writer_if_possible(&mut self, hub: HubNo) {
         let environment = &self.environment;
         let this = &mut self.hubs[hub.index()];
         if this.node.is_some() && this.twin.is_none() {
-            this.start_twin(environment);
+            this.start_duplicate_writer(environment);
         }
     }
 
-    fn end_twin(&mut self, hub: HubNo) {
+    fn stop_duplicate_writer_when_safe(&mut self, hub: HubNo) {
         if self.hubs[hub.index()].twin.is_none() {
             return;
         }
-        if !self.hubs[hub.index()].twin_is_idle() || !self.can_recover_from_peers(hub, answers_needed(self.plan.hubs)) {
+        if !self.hubs[hub.index()].is_duplicate_idle_or_blocked() || !self.can_recover_from_peers(hub, answers_needed(self.plan.hubs)) {
             // People wait for a second process to finish, however long it takes.
             return self.schedule_intervention(self.now + RETRY_MS, SimIntervention::EndTwin(hub));
         }
         let this = &mut self.hubs[hub.index()];
-        this.stop(self.now);
-        this.stop_twin();
+        this.simulate_power_off(self.now);
+        this.stop_duplicate_writer_and_requeue();
         self.update_sessions();
         self.schedule_intervention(self.now + RETRY_MS, SimIntervention::Start(hub));
     }
@@ -305,9 +305,9 @@ impl World {
         if this.node.is_none() || this.is_idle_and_can_sign() {
             return;
         }
-        let signed = this.disk.own.read().signed.map_or(0, |head| head.size.0);
+        let signed = this.disk.own.latest_value().signed.map_or(0, |head| head.size.0);
         if this.twin.is_none() && signed == self.environment.read_archive(hub).size(BranchNo::default()) {
-            self.hubs[hub.index()].schedule(self.now, Event::OpenGate);
+            self.hubs[hub.index()].schedule_event(self.now, Event::OpenGate);
         } else {
             self.schedule_intervention(self.now + RETRY_MS, SimIntervention::OpenGate(hub));
         }
@@ -330,12 +330,12 @@ impl World {
     }
 
     /// Forgets a restored hub once it has recovered. Returns whether one is still recovering.
-    fn is_any_hub_recovering(&mut self) -> bool {
+    fn refresh_recovery_status(&mut self) -> bool {
         self.recovering_hub = self.recovering_hub.filter(|hub| !self.hubs[hub.index()].is_idle_and_can_sign());
         self.recovering_hub.is_some()
     }
 
-    fn postpone(&mut self, control: SimIntervention) {
+    fn postpone_unless_faults_ended(&mut self, control: SimIntervention) {
         if !self.is_calm {
             self.schedule_intervention(self.now + RETRY_MS, control);
         }
@@ -347,7 +347,7 @@ impl World {
 
     fn pick_honest_hub(&mut self) -> HubNo {
         let honest: Vec<HubNo> =
-            founding::hubs(self.plan.hubs).filter(|hub| !self.checker.liars.contains(hub)).collect();
+            founding::hub_numbers(self.plan.hubs).filter(|hub| !self.checker.liars.contains(hub)).collect();
         *self.random.pick(&honest)
     }
 }

@@ -12,7 +12,7 @@ use cresset_protocol::signing::{EncryptionPublicKey, LogKeys, MlDsa65PublicKey};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::directory::LogDirectory;
 
-use super::signature::log_keys;
+use super::signature::derive_simulated_log_keys;
 
 pub(super) const CONSORTIUM: ConsortiumId = ConsortiumId([9; 32]);
 
@@ -40,22 +40,22 @@ impl HubNo {
     }
 
     pub(super) fn from_hub_id(id: &HubId) -> Self {
-        Self::from_tail(&id.0)
+        Self::from_last_four_bytes(&id.0)
     }
 
     pub(super) fn from_log_id(id: &LogId) -> Self {
-        Self::from_tail(&id.0)
+        Self::from_last_four_bytes(&id.0)
     }
 
     pub(super) fn origin(self) -> Origin {
         Origin::new(&format!("hub{}.example", self.0), 1).expect("a short ASCII domain")
     }
 
-    pub(super) fn keys(self) -> LogKeys {
-        log_keys(u64::from(self.0))
+    pub(super) fn derive_log_keys(self) -> LogKeys {
+        derive_simulated_log_keys(u64::from(self.0))
     }
 
-    fn from_tail(bytes: &[u8]) -> Self {
+    fn from_last_four_bytes(bytes: &[u8]) -> Self {
         Self(bytes.last_chunk::<4>().map_or(0, |tail| u32::from_be_bytes(*tail)))
     }
 }
@@ -67,7 +67,7 @@ impl fmt::Display for HubNo {
 }
 
 /// All hubs of a consortium.
-pub(super) fn hubs(count: usize) -> impl Iterator<Item = HubNo> {
+pub(super) fn hub_numbers(count: usize) -> impl Iterator<Item = HubNo> {
     (0..count as u32).map(HubNo)
 }
 
@@ -85,7 +85,7 @@ pub(super) fn build_directory(count: usize) -> LogDirectory {
         quorum: 2,
         suites: vec![Suite::Hybrid2026],
         root_certificate: [0; 32],
-        hubs: hubs(count).map(hub_entry).collect(),
+        hubs: hub_numbers(count).map(build_roster_entry).collect(),
         groups: Vec::new(),
         policy: None,
         versions: VersionRange { min: 1, max: 1 },
@@ -97,7 +97,7 @@ pub(super) fn build_directory(count: usize) -> LogDirectory {
 }
 
 /// Builds the roster entry of a simulated hub. All keys but those of its log are placeholders.
-fn hub_entry(hub: HubNo) -> HubEntry {
+fn build_roster_entry(hub: HubNo) -> HubEntry {
     let country = Country::parse(&format!("{}{}", to_letter(hub.0 / 26), to_letter(hub.0))).expect("two letters");
 
     HubEntry {
@@ -112,7 +112,7 @@ fn hub_entry(hub: HubNo) -> HubEntry {
         logs: vec![LogEntry {
             id: hub.log_id(),
             origin: hub.origin().as_str().to_owned(),
-            keys: vec![LogKeyPeriod::from_the_start(hub.keys())],
+            keys: vec![LogKeyPeriod::from_the_start(hub.derive_log_keys())],
         }],
         encryption_keys: Vec::new(),
         recovery_key: EncryptionPublicKey::from([0; 1665]),

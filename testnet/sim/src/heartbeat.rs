@@ -25,7 +25,7 @@ pub(super) enum HeartbeatLeaf {
 }
 
 impl HeartbeatLeaf {
-    pub(super) const fn due(&self) -> DueLeaf {
+    pub(super) const fn to_due_leaf(&self) -> DueLeaf {
         match self {
             Self::Heads(_) => DueLeaf::Heads,
             Self::Slot(start) => DueLeaf::Slot { start: *start },
@@ -67,7 +67,7 @@ impl SimHeartbeat {
     }
 
     /// The next leaf to write, if none is on its way.
-    pub(super) fn build_next_leaf(
+    pub(super) fn begin_next_due_leaf(
         &mut self,
         hub: HubNo,
         now: UnixSeconds,
@@ -104,7 +104,7 @@ impl SimHeartbeat {
             roster_version: RosterVersion(1),
             roster_digest: RosterDigest([1; 32]),
         });
-        (public_entry(hub, now, &share, table.root(), random), HeartbeatLeaf::Heads(table))
+        (build_public_entry(hub, now, &share, table.root(), random), HeartbeatLeaf::Heads(table))
     }
 
     /// Completes the pending append. If it failed, the leaf remains due.
@@ -135,19 +135,19 @@ pub(super) fn apply_heads_leaf(table: &mut HeadsTable, hub: HubNo, entry: &Entry
 
 /// A random private leaf, which is how peers see publishes and slots.
 pub(super) fn random_private_entry(time: UnixSeconds, random: &mut SeededRandom) -> Entry {
-    let commitment = cresset_protocol::ids::Commitment(random.bytes32());
-    let binding = Binding(random.bytes32());
+    let commitment = cresset_protocol::ids::Commitment(random.next_32_bytes());
+    let binding = Binding(random.next_32_bytes());
     Entry::bare(Leaf { kind: LeafKind::Private, flags: LeafFlags::default(), time, commitment, binding })
 }
 
-pub(super) fn public_entry(
+pub(super) fn build_public_entry(
     hub: HubNo,
     time: UnixSeconds,
     share: &PublicShare,
     binding: Binding,
     random: &mut SeededRandom,
 ) -> Entry {
-    let opening = Opening { r: Blinding::new(random.bytes32()), share: share.to_bytes(), inner_mac: random.bytes32() };
+    let opening = Opening { r: Blinding::new(random.next_32_bytes()), share: share.to_bytes(), inner_mac: random.next_32_bytes() };
     let kind = share.leaf_kind();
     let flags = LeafFlags::default();
     let commitment = opening.commitment(&CONSORTIUM, &hub.log_id(), kind, flags);

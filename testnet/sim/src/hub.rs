@@ -142,7 +142,7 @@ impl Hub {
     /// Boots the node from what its disk holds.
     pub(super) fn start(&mut self, at: Millis, environment: &SimEnvironment) {
         self.now = at;
-        let boot = self.next_boot();
+        let boot = self.allocate_boot_number();
 
         let mirrors = self.load_mirrors(environment);
         let mut engine = SyncEngine::new(self.no.id(), environment.directory.clone(), Arc::new(KeyedHash), mirrors);
@@ -157,7 +157,7 @@ impl Hub {
         self.record_observation(HubObservation::Started);
 
         let first_tick = at + 1 + self.random.next_below(TICK_MS);
-        self.schedule(first_tick, Event::Tick(boot));
+        self.schedule_event(first_tick, Event::Tick(boot));
         self.start_writer(environment);
     }
 
@@ -167,25 +167,25 @@ impl Hub {
         for (log, _) in environment.directory.logs() {
             let mirror = &self.disk.mirrors[HubNo::from_log_id(log).index()];
             let archive = environment.read_archive(HubNo::from_log_id(log));
-            let head = archive.head(mirror.branch, mirror.head).map(|head| head.signed.clone());
+            let head = archive.find_released_head(mirror.branch, mirror.head).map(|head| head.signed.clone());
             if mirror.size > 0 {
-                states.insert(*log, MirrorState { frontier: archive.frontier(mirror.branch, mirror.size), head });
+                states.insert(*log, MirrorState { frontier: archive.compute_frontier(mirror.branch, mirror.size), head });
             }
         }
         states
     }
 
     /// Stops the node as if power had failed. `World` notifies its peers.
-    pub(super) fn stop(&mut self, at: Millis) {
+    pub(super) fn simulate_power_off(&mut self, at: Millis) {
         self.now = at;
         self.node = None;
-        self.card.close_all();
-        self.disk.own.crash(&mut self.random);
-        self.disk.fence.crash(&mut self.random);
+        self.card.clear_sessions_and_seen_gossip();
+        self.disk.own.simulate_power_failure(&mut self.random);
+        self.disk.fence.simulate_power_failure(&mut self.random);
         self.record_observation(HubObservation::Stopped);
     }
 
-    pub(super) fn schedule(&mut self, at: Millis, event: Event) {
+    pub(super) fn schedule_event(&mut self, at: Millis, event: Event) {
         let from = self.no;
         let count = self.card.next_sequence_number();
         self.agenda.push(ScheduledEvent { at, from, count, event });
@@ -214,7 +214,7 @@ impl Hub {
         match event {
             // Timers and devices name the boot that scheduled them, so that events from before a crash can be ignored.
             // The token is the signing device.
-            Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(environment),
+            Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.run_periodic_tasks(environment),
             Event::Wake(boot) => self.tick_writer(environment, boot),
             Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
             Event::TokenDone(boot) => self.handle_token_done(environment, boot),
@@ -237,7 +237,7 @@ impl Hub {
                 self.card.close_session(peer);
                 self.step_sync_engine(environment, SyncEngineInput::PeerDown(peer.id()), None);
             }
-            Event::Message { session, body } if self.card.is_open(from, session) => {
+            Event::Message { session, body } if self.card.is_session_open(from, session) => {
                 self.handle_peer_message(environment, from, body)
             }
 
@@ -246,16 +246,16 @@ impl Hub {
         }
     }
 
-    fn tick(&mut self, environment: &SimEnvironment) {
+    fn run_periodic_tasks(&mut self, environment: &SimEnvironment) {
         let wall = self.wall_clock();
         if let Some(node) = &mut self.node {
             node.heartbeat.queue_due_leaves(wall);
             let boot = node.boot;
-            self.schedule(self.now + TICK_MS, Event::Tick(boot));
+            self.schedule_event(self.now + TICK_MS, Event::Tick(boot));
         }
         self.step_sync_engine(environment, SyncEngineInput::Tick, None);
         self.repeat_checkpoint_requests(environment);
-        self.widen_startup_check();
+        self.widen_startup_check_if_overdue();
         self.retry_stalled_recovery(environment);
         self.append_due_heartbeat(environment);
         if let Some(old) = self.liar.as_ref().and_then(|liar| liar.pick_replay(&mut self.random)) {
@@ -268,7 +268,7 @@ impl Hub {
         let wall = self.wall_clock();
         let entries = (0..leaves).map(|_| random_private_entry(wall, &mut self.random)).collect();
         let instance =
-            if self.twin.is_some() && self.random.chance(500) { WriterInstance::Twin } else { WriterInstance::Node };
+            if self.twin.is_some() && self.random.next_bool_per_mille(500) { WriterInstance::Twin } else { WriterInstance::Node };
         self.with_writer(environment, instance, |writer, context, actions| {
             writer.append(context, entries, urgent, None, actions)
         });
@@ -279,16 +279,16 @@ impl Hub {
             return;
         }
         let mut peers = self.card.peers();
-        peers.retain(|peer| Some(*peer) != except && !self.card.has_seen_from(*peer, message));
+        peers.retain(|peer| Some(*peer) != except && !self.card.is_last_gossip_from(*peer, message));
         while peers.len() > GOSSIP_MESH {
             peers.swap_remove(self.random.next_below(peers.len() as u64) as usize);
         }
         for peer in peers {
-            self.send(environment, peer, SimMessage::Gossip(message.clone()));
+            self.send_possibly_tampered_message(environment, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
-    fn send(&mut self, environment: &SimEnvironment, to: HubNo, body: SimMessage) {
+    fn send_possibly_tampered_message(&mut self, environment: &SimEnvironment, to: HubNo, body: SimMessage) {
         let body = match &mut self.liar {
             Some(liar) => liar.tamper_with_message(&mut self.card, body, &mut self.random),
             None => body,
@@ -297,7 +297,7 @@ impl Hub {
     }
 
     fn resume_heartbeat(&self, environment: &SimEnvironment) -> SimHeartbeat {
-        let own = self.disk.own.read();
+        let own = self.disk.own.latest_value();
         let archive = environment.read_archive(self.no);
         let released =
             archive.entries(BranchNo::default()).iter().take(own.signed.map_or(0, |head| head.size.0 as usize));
@@ -307,7 +307,7 @@ impl Hub {
         SimHeartbeat::resume(self.no, released.chain(last).chain(pending).map(Arc::as_ref), own.last_slot)
     }
 
-    fn next_boot(&mut self) -> BootNumber {
+    fn allocate_boot_number(&mut self) -> BootNumber {
         self.boots += 1;
         BootNumber(self.boots)
     }

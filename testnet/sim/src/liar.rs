@@ -11,7 +11,7 @@ use super::founding::HubNo;
 use super::heartbeat::random_private_entry;
 use super::network_card::NetworkCard;
 use super::random::SeededRandom;
-use super::signature::sign;
+use super::signature::sign_checkpoint;
 use super::writer_effects::SignedFlush;
 
 /// A kind of malicious behaviour.
@@ -93,7 +93,7 @@ impl MaliciousHub {
             self.replayable.push(message.clone());
         }
 
-        if self.behaviour != MaliciousBehaviour::Mutate || !random.chance(LIES_PER_MILLE) {
+        if self.behaviour != MaliciousBehaviour::Mutate || !random.next_bool_per_mille(LIES_PER_MILLE) {
             return body;
         }
         Self::corrupt_message(card, body, random)
@@ -117,7 +117,7 @@ impl MaliciousHub {
 
     /// An old message, to be sent as if it were new.
     pub(super) fn pick_replay(&self, random: &mut SeededRandom) -> Option<Vec<u8>> {
-        let lies = !self.replayable.is_empty() && random.chance(LIES_PER_MILLE);
+        let lies = !self.replayable.is_empty() && random.next_bool_per_mille(LIES_PER_MILLE);
         lies.then(|| random.pick(&self.replayable).bytes.clone())
     }
 
@@ -128,7 +128,7 @@ impl MaliciousHub {
         flush: &SignedFlush,
         random: &mut SeededRandom,
     ) -> Option<SignedFlush> {
-        if self.behaviour != MaliciousBehaviour::Fork || !random.chance(LIES_PER_MILLE) {
+        if self.behaviour != MaliciousBehaviour::Fork || !random.next_bool_per_mille(LIES_PER_MILLE) {
             return None;
         }
 
@@ -139,8 +139,8 @@ impl MaliciousHub {
         entries.iter().for_each(|entry| after.append(entry.leaf.hash()));
 
         let checkpoint = Checkpoint { origin: hub.origin(), size: after.size(), root: after.root() };
-        let signed = sign(&hub.keys(), checkpoint, time);
-        let head = Arc::new(ReleasedHead { note: signed.to_note(&hub.keys()), signed });
+        let signed = sign_checkpoint(&hub.derive_log_keys(), checkpoint, time);
+        let head = Arc::new(ReleasedHead { note: signed.to_note(&hub.derive_log_keys()), signed });
         Some(SignedFlush { head, before: flush.before.clone(), entries: entries.into() })
     }
 }

@@ -51,7 +51,7 @@ impl Links {
 
     /// Whether the remaining hubs form a connected graph.
     pub(super) fn is_connected_without(&self, missing: &BTreeSet<HubNo>) -> bool {
-        let left = || founding::hubs(self.places.len()).filter(|hub| !missing.contains(hub));
+        let left = || founding::hub_numbers(self.places.len()).filter(|hub| !missing.contains(hub));
         let mut reached: BTreeSet<HubNo> = left().take(1).collect();
         let mut edge: Vec<HubNo> = reached.iter().copied().collect();
         while let Some(hub) = edge.pop() {
@@ -67,8 +67,8 @@ impl Links {
 
 /// Gives each hub all others as neighbours.
 fn build_full_mesh(hubs: usize) -> Vec<BTreeSet<HubNo>> {
-    let list_others = |hub| founding::hubs(hubs).filter(|other| *other != hub).collect();
-    founding::hubs(hubs).map(list_others).collect()
+    let list_others = |hub| founding::hub_numbers(hubs).filter(|other| *other != hub).collect();
+    founding::hub_numbers(hubs).map(list_others).collect()
 }
 
 /// Gives each hub its neighbours in several rings of random order.
@@ -76,7 +76,7 @@ fn build_random_rings(hubs: usize, random: &mut SeededRandom) -> Vec<BTreeSet<Hu
     let mut neighbours = vec![BTreeSet::new(); hubs];
     for _ in 0..RINGS {
         // Shuffle the hubs, and link each to the next.
-        let mut ring: Vec<HubNo> = founding::hubs(hubs).collect();
+        let mut ring: Vec<HubNo> = founding::hub_numbers(hubs).collect();
         for last in (1..ring.len()).rev() {
             ring.swap(last, random.next_below(last as u64 + 1) as usize);
         }

@@ -19,11 +19,11 @@ use super::disk::{FlushedBatch, QueuedLeaves};
 use super::event::{BootNumber, Event, Millis};
 use super::heartbeat::HeartbeatLeaf;
 use super::plan::InjectedBug;
-use super::signature::sign;
+use super::signature::sign_checkpoint;
 use super::writer_effects::{
-    SimWriterAction, SimWriterContext, announced_bytes, build_writer_config, compare_and_swap_fence, counts_as_written,
-    drop_queued_heads_leaves, persist_note, read_resume_state, release_flush, report_promise, sync_disk, to_hub_action,
-    to_writer_step,
+    SimWriterAction, SimWriterContext, estimate_announced_size, build_writer_config, compare_and_swap_fence, counts_as_written,
+    drop_queued_heads_leaves, persist_note, read_resume_state, archive_and_report_flush, report_acknowledgement_and_misplacement, sync_disk, to_hub_action,
+    disk_command_to_writer_step,
 };
 
 pub(super) struct LogWriter {
@@ -57,10 +57,10 @@ impl LogWriter {
     ) -> Self {
         drop_queued_heads_leaves(context.own);
 
-        let own = context.own.read().clone();
+        let own = context.own.latest_value().clone();
         if let Some((flushed, head)) = &own.last {
             // The note may have been persisted just before a crash, without being released.
-            release_flush(context, flushed, head, actions);
+            archive_and_report_flush(context, flushed, head, actions);
         }
 
         let mut this = Self::resume(boot, context);
@@ -151,8 +151,8 @@ impl LogWriter {
         let Some(output) = self.writing.take() else { return };
         let Some(command) = to_crashable_command(&output) else { return };
 
-        let input = if context.random.chance(context.environment.failure_rates.disk_errors_per_mille) {
-            LogWriterInput::Failed(to_writer_step(&output))
+        let input = if context.random.next_bool_per_mille(context.environment.failure_rates.disk_errors_per_mille) {
+            LogWriterInput::Failed(disk_command_to_writer_step(&output))
         } else {
             let input = self.perform_unsynced_write(context, output);
             if self.sync_or_crash(context, command, actions).is_break() {
@@ -181,8 +181,8 @@ impl LogWriter {
         }
 
         // Others may see a head as soon as its note is on disk.
-        if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.read().last.clone()) {
-            release_flush(context, &flushed, &head, actions);
+        if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.latest_value().last.clone()) {
+            archive_and_report_flush(context, &flushed, &head, actions);
         }
         ControlFlow::Continue(())
     }
@@ -199,10 +199,10 @@ impl LogWriter {
         {
             return;
         }
-        let input = if context.random.chance(context.environment.failure_rates.disk_errors_per_mille) {
+        let input = if context.random.next_bool_per_mille(context.environment.failure_rates.disk_errors_per_mille) {
             LogWriterInput::Failed(WriterStep::Sign)
         } else {
-            LogWriterInput::Signed(sign(context.environment.keys(context.hub), checkpoint, timestamp))
+            LogWriterInput::Signed(sign_checkpoint(context.environment.keys(context.hub), checkpoint, timestamp))
         };
         self.handle_input(context, input, actions);
     }
@@ -214,7 +214,7 @@ impl LogWriter {
             ticket,
             lane: if append.urgent { Lane::Urgent } else { Lane::Normal },
             leaves: append.entries.iter().map(|entry| entry.leaf.hash()).collect(),
-            announced_bytes: append.entries.iter().map(|entry| announced_bytes(entry)).sum(),
+            announced_bytes: append.entries.iter().map(|entry| estimate_announced_size(entry)).sum(),
             durability,
         });
         self.appends.insert(ticket, append);
@@ -306,7 +306,7 @@ impl LogWriter {
 
     fn store_queued_append(&mut self, context: &mut SimWriterContext<'_>, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
-        let row = context.own.read().queue.last_key_value().map_or(0, |(row, _)| row + 1);
+        let row = context.own.latest_value().queue.last_key_value().map_or(0, |(row, _)| row + 1);
         append.row = Some(row);
         let queued = QueuedLeaves { entries: append.entries.clone(), urgent: append.urgent };
         context.own.apply_unsynced_change(|own| {
@@ -345,7 +345,7 @@ impl LogWriter {
             let written = counts_as_written(&beat, answer);
             return actions.push(SimWriterAction::Beat { beat, written });
         }
-        report_promise(context, &append.entries, answer, actions);
+        report_acknowledgement_and_misplacement(context, &append.entries, answer, actions);
 
         // An append that the writer may still flush has to keep its entries.
         if !matches!(answer, AppendOutcome::Pending { .. } | AppendOutcome::Queued | AppendOutcome::Unavailable) {

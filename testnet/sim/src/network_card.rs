@@ -56,13 +56,13 @@ impl NetworkCard {
         self.sessions.remove(&peer);
     }
 
-    pub(super) fn close_all(&mut self) {
+    pub(super) fn clear_sessions_and_seen_gossip(&mut self) {
         self.sessions.clear();
         self.seen.fill(DedupWindow::default());
     }
 
     /// Whether a message of that session may still arrive.
-    pub(super) fn is_open(&self, peer: HubNo, number: u32) -> bool {
+    pub(super) fn is_session_open(&self, peer: HubNo, number: u32) -> bool {
         self.sessions.get(&peer).is_some_and(|session| session.number == number)
     }
 
@@ -87,7 +87,7 @@ impl NetworkCard {
     }
 
     /// Whether a neighbour just sent this very message.
-    pub(super) fn has_seen_from(&self, peer: HubNo, message: &Gossip) -> bool {
+    pub(super) fn is_last_gossip_from(&self, peer: HubNo, message: &Gossip) -> bool {
         let which = (message.maker, message.number);
         self.sessions.get(&peer).is_some_and(|session| session.last_gossip == Some(which))
     }
@@ -95,7 +95,7 @@ impl NetworkCard {
     /// Sends something over an open session.
     pub(super) fn send(&mut self, environment: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
         let rates = &environment.failure_rates;
-        let is_lost = self.random.chance(rates.loss_per_mille);
+        let is_lost = self.random.next_bool_per_mille(rates.loss_per_mille);
         let at = now + environment.links.latency_ms(self.no, to) + rates.sample_jitter_ms(&mut self.random);
 
         let Some(session) = self.sessions.get_mut(&to) else { return };
@@ -119,7 +119,7 @@ impl NetworkCard {
         session: u32,
         body: SimMessage,
     ) {
-        if self.random.chance(environment.failure_rates.duplicates_per_mille) {
+        if self.random.next_bool_per_mille(environment.failure_rates.duplicates_per_mille) {
             let again = at + self.random.next_below(RESENT_MS);
             self.enqueue_message(to, again, session, body.clone());
         }

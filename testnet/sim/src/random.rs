@@ -43,7 +43,7 @@ impl SeededRandom {
     }
 
     /// True with a probability of `per_mille` in 1,000.
-    pub fn chance(&mut self, per_mille: u64) -> bool {
+    pub fn next_bool_per_mille(&mut self, per_mille: u64) -> bool {
         self.next_below(1_000) < per_mille
     }
 
@@ -53,7 +53,7 @@ impl SeededRandom {
     }
 
     /// 32 bytes.
-    pub fn bytes32(&mut self) -> [u8; 32] {
+    pub fn next_32_bytes(&mut self) -> [u8; 32] {
         let mut out = [0; 32];
         for chunk in out.chunks_mut(8) {
             chunk.copy_from_slice(&self.next().to_be_bytes());

@@ -33,7 +33,7 @@ impl Recovery {
     }
 
     /// What to ask for next; `None` if everything is there.
-    pub(super) fn next_request(&mut self, log: HubNo, now: Millis) -> Option<EntriesRequest> {
+    pub(super) fn begin_next_request(&mut self, log: HubNo, now: Millis) -> Option<EntriesRequest> {
         let from = self.frontier.size().0;
         let head = self.head.checkpoint.size;
         (self.last_activity, self.before) = (now, self.frontier.size());
@@ -51,7 +51,7 @@ impl Recovery {
     }
 
     /// Applies a package, or ignores it if it does not verify.
-    pub(super) fn apply_package(&mut self, log: HubNo, bytes: &[u8], now: Millis) {
+    pub(super) fn append_package_if_valid(&mut self, log: HubNo, bytes: &[u8], now: Millis) {
         let package = Package::decode(bytes);
         let verified = package
             .and_then(|package| package.verify(&CONSORTIUM, &log.log_id(), &self.frontier, &self.head.checkpoint));
@@ -62,7 +62,7 @@ impl Recovery {
         }
     }
 
-    pub(super) const fn size(&self) -> TreeSize {
+    pub(super) const fn target_size(&self) -> TreeSize {
         self.head.checkpoint.size
     }
 }

@@ -13,14 +13,14 @@ use sha2::{Digest, Sha256};
 pub(super) struct KeyedHash;
 
 /// Key pair of a simulated log.
-pub(super) fn log_keys(hub: u64) -> LogKeys {
+pub(super) fn derive_simulated_log_keys(hub: u64) -> LogKeys {
     let p384: [u8; 97] = hash_to_length(&[&hub.to_be_bytes(), b"p384"]);
     let ml_dsa_65: [u8; 1952] = hash_to_length(&[&hub.to_be_bytes(), b"ml-dsa-65"]);
     LogKeys { p384: p384.into(), ml_dsa_65: ml_dsa_65.into() }
 }
 
 /// Signs as the holder of the keys.
-pub(super) fn sign(keys: &LogKeys, checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedCheckpoint {
+pub(super) fn sign_checkpoint(keys: &LogKeys, checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedCheckpoint {
     let message = checkpoint.bytes_to_sign(timestamp);
     let p384: [u8; 96] = hash_to_length(&[keys.p384.as_bytes(), message.as_bytes()]);
     let ml_dsa_65: [u8; 3309] = hash_to_length(&[keys.ml_dsa_65.as_bytes(), message.as_bytes()]);

@@ -40,7 +40,7 @@ fn the_same_seed_gives_the_same_run_on_any_number_of_threads() {
     let one = run(plan(7));
     for threads in [2, 3] {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
-        assert_eq!(one, pool.install(|| World::new(plan(7)).in_parallel().run(|_| ()).unwrap()));
+        assert_eq!(one, pool.install(|| World::new(plan(7)).with_parallel_execution().run(|_| ()).unwrap()));
     }
     assert_ne!(one.trace, run(plan(8)).trace);
 }

@@ -108,7 +108,7 @@ impl World {
     /// and faults. All randomness derives from the plan's seed, so that a failed run can be repeated exactly.
     pub(crate) fn new(plan: SimulationPlan) -> Self {
         let environment = SimEnvironment::new(&plan);
-        let hubs = founding::hubs(plan.hubs).map(|no| Hub::new(no, &environment, plan.seed)).collect();
+        let hubs = founding::hub_numbers(plan.hubs).map(|no| Hub::new(no, &environment, plan.seed)).collect();
 
         let mut world = Self {
             environment,
@@ -141,7 +141,7 @@ impl World {
     }
 
     /// Runs hubs in parallel on the thread pool that calls [`World::run`]. The result does not change.
-    pub(crate) const fn in_parallel(mut self) -> Self {
+    pub(crate) const fn with_parallel_execution(mut self) -> Self {
         self.is_parallel = true;
         self
     }
@@ -189,8 +189,8 @@ impl World {
         if self.hubs[hub.index()].node.is_none() {
             self.hubs[hub.index()].start(self.now, &self.environment);
             self.update_sessions();
-            if !self.is_calm && self.random.chance(IMPATIENT_PER_MILLE) {
-                self.hubs[hub.index()].schedule(self.now + 1, Event::Publish { leaves: 1, urgent: true });
+            if !self.is_calm && self.random.next_bool_per_mille(IMPATIENT_PER_MILLE) {
+                self.hubs[hub.index()].schedule_event(self.now + 1, Event::Publish { leaves: 1, urgent: true });
             }
         }
     }
@@ -201,10 +201,10 @@ impl World {
     /// responses from a majority.
     pub(super) fn update_sessions(&mut self) {
         let mut pairs = BTreeSet::new();
-        for a in founding::hubs(self.plan.hubs) {
+        for a in founding::hub_numbers(self.plan.hubs) {
             let pair = |b: HubNo| (a.min(b), a.max(b));
             match self.hubs[a.index()].needs_all_peers() {
-                true => pairs.extend(founding::hubs(self.plan.hubs).filter(|b| *b != a).map(pair)),
+                true => pairs.extend(founding::hub_numbers(self.plan.hubs).filter(|b| *b != a).map(pair)),
                 false => pairs.extend(self.environment.links.neighbours(a).iter().copied().map(pair)),
             }
         }
@@ -226,16 +226,16 @@ impl World {
         self.trace.record(self.now, hub, what);
     }
 
-    pub(super) fn advance_phase(&mut self) {
+    pub(super) fn update_phase_and_schedule_recheck(&mut self) {
         self.stage = match self.stage {
-            SimulationPhase::Settling if self.first_difference().is_none() => {
+            SimulationPhase::Settling if self.describe_first_unconverged_state().is_none() => {
                 self.outcome.settled_ms = self.now - self.plan.active_ms;
                 self.checker.start_idle_phase(self.plan.hubs);
                 self.record_trace_line(None, "hubs converged; idle phase begins".into());
                 SimulationPhase::Quiet { until: self.now + self.plan.quiet_ms }
             }
             SimulationPhase::Quiet { until } if self.now >= until => SimulationPhase::Closing,
-            SimulationPhase::Closing if self.first_difference().is_none() => SimulationPhase::Over,
+            SimulationPhase::Closing if self.describe_first_unconverged_state().is_none() => SimulationPhase::Over,
             stage => stage,
         };
         self.schedule_intervention(self.now + LOOK_MS, SimIntervention::Look);
@@ -253,7 +253,7 @@ impl World {
             self.now = next;
             progress(next);
             self.run_next_step(intervention_at);
-            self.deliver_and_check()?;
+            self.deliver_messages_and_check_observations()?;
         }
 
         // Each clock jump may give one hub its slots at a time of its own.
@@ -268,7 +268,7 @@ impl World {
 
         let settles_late = self.stage == SimulationPhase::Settling && next > settled_by;
         if settles_late || next > end {
-            let what = self.first_difference().unwrap_or_else(|| "converged only after the last check".into());
+            let what = self.describe_first_unconverged_state().unwrap_or_else(|| "converged only after the last check".into());
             return Err(InvariantViolation::Unequal(what));
         }
         Ok(())
@@ -300,7 +300,7 @@ impl World {
     }
 
     /// Delivers outgoing messages and checks the hubs' observations.
-    fn deliver_and_check(&mut self) -> Result<(), InvariantViolation> {
+    fn deliver_messages_and_check_observations(&mut self) -> Result<(), InvariantViolation> {
         let mut facts = Vec::new();
         for index in 0..self.hubs.len() {
             let hub = &mut self.hubs[index];
@@ -311,8 +311,8 @@ impl World {
         facts.sort_by_key(|(at, hub, _)| (*at, *hub));
         for (at, hub, fact) in facts {
             self.trace.record(at, Some(hub), fact.to_string());
-            self.checker.check_observation(hub, &fact, &mut self.outcome)?;
-            self.handle_observation(hub, &fact);
+            self.checker.check_and_record_observation(hub, &fact, &mut self.outcome)?;
+            self.react_to_hub_observation(hub, &fact);
         }
         Ok(())
     }
@@ -328,7 +328,7 @@ impl World {
         self.hubs[sender].card.outbox = outbox;
     }
 
-    fn handle_observation(&mut self, hub: HubNo, fact: &HubObservation) {
+    fn react_to_hub_observation(&mut self, hub: HubNo, fact: &HubObservation) {
         match fact {
             HubObservation::Crashed(_) => {
                 self.update_sessions();
@@ -362,28 +362,28 @@ impl World {
         let session = self.session_count;
         self.sessions.insert((a, b), session);
         let at = self.now + LATENCY_MIN_MS;
-        self.hubs[a.index()].schedule(at, Event::PeerUp { peer: b, session });
-        self.hubs[b.index()].schedule(at, Event::PeerUp { peer: a, session });
+        self.hubs[a.index()].schedule_event(at, Event::PeerUp { peer: b, session });
+        self.hubs[b.index()].schedule_event(at, Event::PeerUp { peer: a, session });
     }
 
     fn close_session(&mut self, a: HubNo, b: HubNo) {
         self.sessions.remove(&(a, b));
         let at = self.now + LATENCY_MIN_MS;
-        self.hubs[a.index()].schedule(at, Event::PeerDown(b));
-        self.hubs[b.index()].schedule(at, Event::PeerDown(a));
+        self.hubs[a.index()].schedule_event(at, Event::PeerDown(b));
+        self.hubs[b.index()].schedule_event(at, Event::PeerDown(a));
     }
 
     fn honest_hubs(&self) -> impl Iterator<Item = HubNo> + '_ {
-        founding::hubs(self.plan.hubs).filter(|hub| !self.checker.liars.contains(hub))
+        founding::hub_numbers(self.plan.hubs).filter(|hub| !self.checker.liars.contains(hub))
     }
 
     /// What still differs between honest hubs, or keeps one of them busy.
-    fn first_difference(&self) -> Option<String> {
+    fn describe_first_unconverged_state(&self) -> Option<String> {
         let truth: Vec<(HubNo, u64)> =
             self.honest_hubs().map(|log| (log, self.environment.read_archive(log).size(BranchNo::default()))).collect();
         for (no, released) in &truth {
             let hub = &self.hubs[no.index()];
-            let signed = hub.disk.own.read().signed.map_or(0, |head| head.size.0);
+            let signed = hub.disk.own.latest_value().signed.map_or(0, |head| head.size.0);
             if hub.twin.is_some() || !hub.is_idle_and_can_sign() || signed != *released {
                 return Some(format!("{no} has signed {signed} of {released} leaves and is {}", hub.describe_state()));
             }

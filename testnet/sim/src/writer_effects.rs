@@ -67,7 +67,7 @@ pub(super) struct SignedFlush {
 /// Drops queued HEADS leaves, as the node does: the heartbeat regenerates them.
 pub(super) fn drop_queued_heads_leaves(own: &mut JournaledValue<OwnLog>) {
     let is_heads = |queued: &QueuedLeaves| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
-    if own.read().queue.values().any(is_heads) {
+    if own.latest_value().queue.values().any(is_heads) {
         own.apply_unsynced_change(|own| own.queue.retain(|_, queued| !is_heads(queued)));
         own.sync();
     }
@@ -75,14 +75,14 @@ pub(super) fn drop_queued_heads_leaves(own: &mut JournaledValue<OwnLog>) {
 
 /// Reads from the disk what a writer needs to continue the log.
 pub(super) fn read_resume_state(context: &SimWriterContext<'_>) -> WriterResumeState {
-    let own = context.own.read();
+    let own = context.own.latest_value();
     WriterResumeState {
         frontier: own.frontier.clone(),
         signed: own.signed,
         // Clocks here jump by an hour, while hubs are off for minutes.
         signed_at: None,
         pending: own.pending.clone().map(|pending| UnsignedHead { head: pending.head, before: pending.before }),
-        fence: *context.fence.read(),
+        fence: *context.fence.latest_value(),
     }
 }
 
@@ -114,7 +114,7 @@ pub(super) fn to_hub_action(context: &SimWriterContext<'_>, output: LogWriterOut
     Some(match output {
         // Tell the peers about the batch of entries that was signed last.
         LogWriterOutput::Announce { before, .. } => {
-            let (flushed, head) = context.own.read().last.as_ref()?;
+            let (flushed, head) = context.own.latest_value().last.as_ref()?;
             SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries: flushed.entries.clone() })
         }
 
@@ -147,7 +147,7 @@ pub(super) fn compare_and_swap_fence(
     old: Option<FenceValue>,
     new: FenceValue,
 ) -> LogWriterInput {
-    let stored = *context.fence.read();
+    let stored = *context.fence.latest_value();
     let is_expected = stored == old || stored == Some(new);
     if !is_expected && context.environment.injected_bug != Some(InjectedBug::Fence) {
         return LogWriterInput::Failed(WriterStep::FenceConflict);
@@ -180,7 +180,7 @@ pub(super) fn counts_as_written(beat: &HeartbeatLeaf, answer: AppendOutcome) -> 
 }
 
 /// Tells the invariant checks what a publisher was promised, and whether the promised index is wrong.
-pub(super) fn report_promise(
+pub(super) fn report_acknowledgement_and_misplacement(
     context: &SimWriterContext<'_>,
     entries: &[Arc<Entry>],
     answer: AppendOutcome,
@@ -197,7 +197,7 @@ pub(super) fn report_promise(
     }
 }
 
-pub(super) fn release_flush(
+pub(super) fn archive_and_report_flush(
     context: &SimWriterContext<'_>,
     flushed: &FlushedBatch,
     head: &Arc<ReleasedHead>,
@@ -220,7 +220,7 @@ fn is_released_at(context: &SimWriterContext<'_>, first: LeafIndex, entries: &[A
     entries.len() <= there.len() && there.iter().zip(entries).all(|(there, entry)| there.leaf == entry.leaf)
 }
 
-pub(super) const fn to_writer_step(output: &LogWriterOutput) -> WriterStep {
+pub(super) const fn disk_command_to_writer_step(output: &LogWriterOutput) -> WriterStep {
     match output {
         LogWriterOutput::Queue(ticket) => WriterStep::Queue(*ticket),
         LogWriterOutput::Fence { .. } => WriterStep::Fence,
@@ -230,7 +230,7 @@ pub(super) const fn to_writer_step(output: &LogWriterOutput) -> WriterStep {
 }
 
 /// Size of an entry in an announcement, as the node counts it.
-pub(super) fn announced_bytes(entry: &Entry) -> usize {
+pub(super) fn estimate_announced_size(entry: &Entry) -> usize {
     const FRAMING: usize = 16;
     let opening = entry.opening.as_ref().map_or(0, |opening| opening.share.len() + 2 * 32 + FRAMING);
     LEAF_BYTES + FRAMING + opening

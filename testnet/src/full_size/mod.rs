@@ -17,7 +17,7 @@ use self::wan::Wan;
 use crate::answers::Log;
 use crate::control::ControlConnection;
 use crate::eventually::poll_until_some;
-use crate::load::percentile;
+use crate::load::compute_percentile_ms;
 use crate::network::{Network, describe_failure};
 use crate::process::Programs;
 use crate::story::StepReporter;
@@ -57,9 +57,9 @@ pub(crate) struct FullSizeOptions {
 }
 
 /// Runs in a new directory, prints the results, and fails if any is out of bounds.
-pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
+pub(crate) fn run_full_size_test(directory: &Path, options: &FullSizeOptions) -> Result<()> {
     let story = StepReporter::new();
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let hubs = usize::from(options.hubs);
 
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
@@ -116,7 +116,7 @@ impl FullSizeRun<'_> {
         let samples = story.run_step(&title, || self.run_load(story))?;
         let converged = story
             .run_step("Wait until every hub has every object, and every log with the same root", || {
-                self.wait_for_convergence()
+                self.time_convergence()
             });
 
         let convergence_time = converged.as_ref().ok().copied();
@@ -135,13 +135,13 @@ impl FullSizeRun<'_> {
         let began = Instant::now();
         let length = Duration::from_secs(self.options.minutes * 60);
         let quarter = length.min(CYCLE_MAX) / 4;
-        self.describe_load(story, quarter);
+        self.print_load_description(story, quarter);
 
         let publishers = self.spawn_publishers_and_observers(began, began + length)?;
         let samples = self.run_partition_cycles(began, length, quarter)?;
 
         // Heal the network, so that the last publishes can finish.
-        self.wan.partition(&[])?;
+        self.wan.set_partitioned_hosts(&[])?;
         let finished =
             async { tokio::time::timeout(CONVERGENCE_DEADLINE, futures::future::try_join_all(publishers)).await };
         self.runtime.block_on(finished).context("a publish timed out")??;
@@ -149,7 +149,7 @@ impl FullSizeRun<'_> {
     }
 
     /// Prints the rates and faults of the run.
-    fn describe_load(&self, story: &StepReporter, quarter: Duration) {
+    fn print_load_description(&self, story: &StepReporter, quarter: Duration) {
         let FullSizeOptions { every, flood, delay, loss, .. } = *self.options;
         story.print_text(&format!(
             "Each honest hub publishes an event every {every} s, the flooder {flood} a second. Packets take {delay} ms ({}), {loss} % \
@@ -166,7 +166,7 @@ impl FullSizeRun<'_> {
         let period = Duration::from_secs(every);
 
         let (flooder, honest) = self.sites.split_last().context("there are no hubs")?;
-        let mut publishers = vec![self.runtime.spawn(self.traffic.clone().flood(flooder.clone(), flood.into(), end))];
+        let mut publishers = vec![self.runtime.spawn(self.traffic.clone().publish_at_rate_until(flooder.clone(), flood.into(), end))];
         self.runtime.spawn(self.traffic.clone().record_arrivals_until_dropped(flooder.clone(), Role::Flooder));
         for (site, n) in honest.iter().zip(0..) {
             // Spread the hubs' publishes evenly over the period.
@@ -182,14 +182,14 @@ impl FullSizeRun<'_> {
     fn run_partition_cycles(&self, began: Instant, length: Duration, quarter: Duration) -> Result<Vec<Vec<u64>>> {
         println!("    minute  network  honest  flood  arrived/owed    ping ms  MiB median/max  cores");
         let mut samples = Vec::new();
-        let mut cpu_before = self.cpu_seconds();
+        let mut cpu_before = self.sum_hub_cpu_seconds();
         for step in 0..(length.as_secs() / quarter.as_secs()) as usize {
             let apart = self.hubs_to_cut_off(step);
-            self.wan.partition(&apart)?;
+            self.wan.set_partitioned_hosts(&apart)?;
             std::thread::sleep((began + quarter * (step as u32 + 1)).saturating_duration_since(Instant::now()));
 
-            let sample = self.resident_mib()?;
-            let cpu = self.cpu_seconds();
+            let sample = self.read_resident_mib_per_hub()?;
+            let cpu = self.sum_hub_cpu_seconds();
             self.print_progress(began, &apart, &sample, (cpu - cpu_before) / quarter.as_secs_f64());
             samples.push(sample);
             cpu_before = cpu;
@@ -210,7 +210,7 @@ impl FullSizeRun<'_> {
     fn print_progress(&self, began: Instant, apart: &[usize], sample: &[u64], cores: f64) {
         let minute = began.elapsed().as_secs_f64() / 60.0;
         let state = if apart.is_empty() { "whole" } else { "split" };
-        let round_trip_ms = if apart.is_empty() { self.wan.round_trip_ms() } else { None };
+        let round_trip_ms = if apart.is_empty() { self.wan.measure_round_trip_ms() } else { None };
         let ping = round_trip_ms.map_or("-".to_owned(), |ms| format!("{ms:.0}"));
         let tally = self.traffic.lock_stats();
         let honest = tally.honest;
@@ -223,7 +223,7 @@ impl FullSizeRun<'_> {
     }
 
     /// Waits for all hubs to converge, and returns the elapsed time.
-    fn wait_for_convergence(&self) -> Result<Duration> {
+    fn time_convergence(&self) -> Result<Duration> {
         let began = Instant::now();
         let tally = self.traffic.lock_stats();
         let objects = tally.honest + tally.flooded;
@@ -243,8 +243,8 @@ impl FullSizeRun<'_> {
     fn wait_for_mirror(&self, site: &HubSite, owner: &HubSite) -> Result<()> {
         let target = format!("/v1/log?origin={}&limit=1", owner.country);
         poll_until_some(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
-            let original: Log = self.get(owner, &target)?;
-            let mirror: Log = self.get(site, &target)?;
+            let original: Log = self.get_from_control_api(owner, &target)?;
+            let mirror: Log = self.get_from_control_api(site, &target)?;
             ensure!(
                 (mirror.size, &mirror.root) == (original.size, &original.root),
                 "it holds {} of {} leaves",
@@ -328,20 +328,20 @@ impl FullSizeRun<'_> {
         self.traffic.lock_stats().held.get(&site.country).copied().unwrap_or(0)
     }
 
-    fn get<T: serde::de::DeserializeOwned>(&self, site: &HubSite, target: &str) -> Result<T> {
+    fn get_from_control_api<T: serde::de::DeserializeOwned>(&self, site: &HubSite, target: &str) -> Result<T> {
         let call = async { ControlConnection::connect(site).await?.get(target).await };
         self.runtime.block_on(async { tokio::time::timeout(CONVERGENCE_DEADLINE, call).await })?
     }
 
-    fn resident_mib(&self) -> Result<Vec<u64>> {
+    fn read_resident_mib_per_hub(&self) -> Result<Vec<u64>> {
         let of = |(n, site)| {
-            self.network.pid(n).and_then(figures::resident_mib).with_context(|| describe_failure(site, "has ended"))
+            self.network.pid(n).and_then(figures::read_resident_mib).with_context(|| describe_failure(site, "has ended"))
         };
         self.sites.iter().enumerate().map(of).collect()
     }
 
-    fn cpu_seconds(&self) -> f64 {
-        (0..self.sites.len()).filter_map(|n| figures::cpu_seconds(self.network.pid(n)?)).sum()
+    fn sum_hub_cpu_seconds(&self) -> f64 {
+        (0..self.sites.len()).filter_map(|n| figures::read_cpu_seconds(self.network.pid(n)?)).sum()
     }
 }
 
@@ -376,7 +376,7 @@ fn format_publishes(tally: &DeliveryStats) -> String {
 
 /// Formats the median and the 99th percentile of the delivery times.
 fn format_latency(arrivals: &mut [Duration]) -> String {
-    let [median, p99] = [50, 99].map(|rank| percentile(arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
+    let [median, p99] = [50, 99].map(|rank| compute_percentile_ms(arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
     format!("median {median:.2} s, p99 {p99:.1} s, partitions included")
 }
 

@@ -83,13 +83,13 @@ impl Traffic {
             }
             let (uuid, event) = fixture::small(&format!("{} {number}", site.country));
             self.lock_stats().submitted.insert(uuid, due);
-            let published = self.record_publish_outcome(publish(&site, &event).await);
+            let published = self.take_count_or_record_failure(publish(&site, &event).await);
             self.lock_stats().honest += published;
         }
     }
 
     /// Publishes `rate` events each second until `end`, or as many as the hub takes.
-    pub(super) async fn flood(self, site: HubSite, rate: usize, end: Instant) {
+    pub(super) async fn publish_at_rate_until(self, site: HubSite, rate: usize, end: Instant) {
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         for second in 0_u64.. {
@@ -98,7 +98,7 @@ impl Traffic {
                 return;
             }
             let published =
-                self.record_publish_outcome(publish(&site, &build_feed(&format!("flood {second}"), rate)).await);
+                self.take_count_or_record_failure(publish(&site, &build_feed(&format!("flood {second}"), rate)).await);
             self.lock_stats().flooded += published;
         }
     }
@@ -126,7 +126,7 @@ impl Traffic {
         }
     }
 
-    fn record_publish_outcome(&self, outcome: Result<u64>) -> u64 {
+    fn take_count_or_record_failure(&self, outcome: Result<u64>) -> u64 {
         outcome.unwrap_or_else(|error| {
             let mut tally = self.lock_stats();
             (tally.failures, tally.last_failure) = (tally.failures + 1, Some(format!("{error:#}")));

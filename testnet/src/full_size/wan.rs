@@ -71,7 +71,7 @@ impl Wan {
     }
 
     pub(super) fn host_namespace(&self, n: usize) -> Namespace {
-        Namespace { holder: self.hosts[n].pid(), address: address(n, 2) }
+        Namespace { holder: self.hosts[n].pid(), address: address_in_host_subnet(n, 2) }
     }
 
     pub(super) fn delay_mechanism(&self) -> &'static str {
@@ -79,8 +79,8 @@ impl Wan {
     }
 
     /// Cuts the given hosts off from the others. An empty list ends the partition.
-    pub(super) fn partition(&self, apart: &[usize]) -> Result<()> {
-        let add = apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address(*n, 2)));
+    pub(super) fn set_partitioned_hosts(&self, apart: &[usize]) -> Result<()> {
+        let add = apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address_in_host_subnet(*n, 2)));
         self.run_at_router("nft", &[&format!("flush set ip faults apart{}", add.collect::<String>())]).map(drop)
     }
 
@@ -94,9 +94,9 @@ impl Wan {
     }
 
     /// Round-trip time between the first and last host, or `None` during a partition.
-    pub(super) fn round_trip_ms(&self) -> Option<f64> {
+    pub(super) fn measure_round_trip_ms(&self) -> Option<f64> {
         let mut ping = command_in_namespace(self.hosts.first()?.pid(), &command_killed_with_parent(Path::new("ping")));
-        ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address(self.hosts.len() - 1, 2).to_string());
+        ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address_in_host_subnet(self.hosts.len() - 1, 2).to_string());
         let summary = String::from_utf8(run_expecting_exit_codes(&mut ping, &[0]).ok()?.stdout).ok()?;
         summary.rsplit_once(" = ")?.1.split('/').nth(1)?.parse().ok()
     }
@@ -104,7 +104,7 @@ impl Wan {
     fn connect_hosts(&self) -> Result<()> {
         let pair = |(n, host): (usize, &Daemon)| {
             let pid = host.pid();
-            let router = address(n, 1);
+            let router = address_in_host_subnet(n, 1);
             format!(
                 "link add hub{n} type veth peer name eth0 netns {pid}\naddress add {router}/24 dev hub{n}\nlink set hub{n} up\n"
             )
@@ -112,8 +112,8 @@ impl Wan {
         self.run_batch(&self.router, "ip", &self.hosts.iter().enumerate().map(pair).collect::<String>())?;
         self.hosts.iter().enumerate().try_for_each(|(n, host)| {
             // Without segmentation offload, loss hits single packets.
-            let router = address(n, 1);
-            let own = address(n, 2);
+            let router = address_in_host_subnet(n, 1);
+            let own = address_in_host_subnet(n, 2);
             let commands =
                 format!("link set lo up\naddress add {own}/24 dev eth0\nlink set eth0 gso_max_segs 1 up\nroute add default via {router}\n");
             self.run_batch(host, "ip", &commands)
@@ -165,6 +165,6 @@ fn create_namespace(log: &Path) -> Result<Daemon> {
 }
 
 /// In the range for benchmarks (RFC 2544). Each host has a /24 of its own, as hubs limit connections by network.
-fn address(host: usize, last: u8) -> Ipv4Addr {
+fn address_in_host_subnet(host: usize, last: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 18, host as u8, last)
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::{events, percentile};
+use super::{events, compute_percentile_ms};
 use crate::control::ControlConnection;
 use crate::eventually::poll_until_some;
 use crate::hub::Hub;
@@ -51,11 +51,11 @@ pub(crate) struct AlertLatencies {
 }
 
 /// Gives every hub but the first a webhook and a console, before the hubs start.
-pub(super) fn configure(runtime: &Runtime, topology: &Topology, directory: &Path) -> Result<Vec<Webhook>> {
+pub(super) fn add_webhooks_and_consoles(runtime: &Runtime, topology: &Topology, directory: &Path) -> Result<Vec<Webhook>> {
     let configure = |site: &HubSite| {
         let webhook = runtime.block_on(Webhook::start(directory))?;
         site.add_console()?;
-        site.add_notification_channel("chat", &webhook.notify_settings()).map(|()| webhook)
+        site.add_notification_channel("chat", &webhook.format_notification_config()).map(|()| webhook)
     };
     topology.hubs.iter().skip(1).map(configure).collect()
 }
@@ -73,14 +73,14 @@ pub(super) fn measure_alert_latencies(
     let consoles = others.iter().map(|hub| Console::add_staff_and_sign_in(runtime, *hub)).collect::<Result<_>>()?;
     let mut bench = AlertBench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
 
-    bench.measure_while(|n| n < WARM_UP)?;
-    let idle = bench.measure_while(|n| n < count)?;
+    bench.sample_latencies_while(|n| n < WARM_UP)?;
+    let idle = bench.sample_latencies_while(|n| n < count)?;
 
     let bulk = std::thread::scope(|scope| {
         let import = scope.spawn(|| publish_and_await_events(runtime, sender, &others, imported));
 
         // Take at least one sample, even if the import is over at once.
-        let bulk = bench.measure_while(|n| n == 0 || (n < count && !import.is_finished()));
+        let bulk = bench.sample_latencies_while(|n| n == 0 || (n < count && !import.is_finished()));
         import.join().ok().context("the import panicked")?.and(bulk)
     })?;
     Ok(AlertBenchResults { idle, bulk, imported })
@@ -88,10 +88,10 @@ pub(super) fn measure_alert_latencies(
 
 /// Publishes `count` events at `sender`, and waits until all `receivers` have them.
 fn publish_and_await_events(runtime: &Runtime, sender: Hub<'_>, receivers: &[Hub<'_>], count: usize) -> Result<()> {
-    let received = |hub: &Hub<'_>| Ok(figures::objects_received(hub.site)?.unwrap_or(0));
+    let received = |hub: &Hub<'_>| Ok(figures::read_received_object_count(hub.site)?.unwrap_or(0));
     let counts_before = receivers.iter().map(received).collect::<Result<Vec<u64>>>()?;
 
-    runtime.block_on(events::publish(sender.site, 0..count, |n| {
+    runtime.block_on(events::publish_in_batches(sender.site, 0..count, |n| {
         events::build_event(n, events::KILOBYTE_ATTRIBUTES, None)
     }))?;
 
@@ -113,7 +113,7 @@ struct AlertBench<'a> {
 }
 
 impl AlertBench<'_> {
-    fn measure_while(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<AlertLatencies> {
+    fn sample_latencies_while(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<AlertLatencies> {
         let mut webhook = Vec::new();
         let mut console = Vec::new();
         let mut stored = Vec::new();
@@ -126,7 +126,7 @@ impl AlertBench<'_> {
             std::thread::sleep(PAUSE);
         }
 
-        let summary = |samples: &mut [Duration]| anyhow::Ok([percentile(samples, 50)?, percentile(samples, 99)?]);
+        let summary = |samples: &mut [Duration]| anyhow::Ok([compute_percentile_ms(samples, 50)?, compute_percentile_ms(samples, 99)?]);
         Ok(AlertLatencies {
             samples: stored.len(),
             webhook_ms: summary(&mut webhook)?,
@@ -143,7 +143,7 @@ impl AlertBench<'_> {
         let title = format!("Benchmark {}", self.sent);
         let began = Instant::now();
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
-        let sent: Value = serde_json::from_slice(&self.sender.run(&send, &[0])?.stdout)?;
+        let sent: Value = serde_json::from_slice(&self.sender.run_cli(&send, &[0])?.stdout)?;
         let id = sent["id"].as_str().context("the alert has no id")?;
 
         let mut called = began;
@@ -187,7 +187,7 @@ impl Console {
     fn add_staff_and_sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
         accounts::add_staff(hub)?;
         let link: Value =
-            serde_json::from_slice(&hub.run(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
+            serde_json::from_slice(&hub.run_cli(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
         let (url, code) =
             link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
 
@@ -204,7 +204,7 @@ impl Console {
         let events = self.http.get(format!("{}/events", self.url)).header(COOKIE, &self.cookie).send().await?;
         ensure!(events.status().is_success(), "the console responds with {}", events.status());
         let mut page = ConsoleEventStream { events, unread: Vec::new(), new: 0 };
-        page.new = page.next_count().await?;
+        page.new = page.read_next_alert_count().await?;
         Ok(page)
     }
 }
@@ -219,11 +219,11 @@ fn build_console_client() -> Result<Client> {
 
 impl ConsoleEventStream {
     async fn wait_for_new_alert(mut self) -> Result<Instant> {
-        while self.next_count().await? <= self.new {}
+        while self.read_next_alert_count().await? <= self.new {}
         Ok(Instant::now())
     }
 
-    async fn next_count(&mut self) -> Result<u64> {
+    async fn read_next_alert_count(&mut self) -> Result<u64> {
         loop {
             while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.unread.drain(..=end).collect();

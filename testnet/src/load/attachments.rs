@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::percentile;
+use super::compute_percentile_ms;
 use crate::attachment::{MIB, SparseTestFile, wait_for_manifest};
 use crate::figures;
 use crate::hub::Hub;
@@ -44,7 +44,7 @@ pub(crate) struct AttachmentBenchResults {
 /// Benchmarks sharing a large file (an attachment) of `mib` MiB between two hubs: adding it at one, fetching it at
 /// the other, and saving a copy. Also times `alerts` alerts with and without a fetch under way, to show whether a
 /// download delays urgent messages. The receiver reports each alert to `webhook`.
-pub(super) fn measure(
+pub(super) fn benchmark_attachment_sharing(
     runtime: &Runtime,
     network: &mut Network<'_>,
     mut webhook: Webhook,
@@ -60,18 +60,18 @@ pub(super) fn measure(
     let idle_ms = send(alerts)?;
 
     // The baseline is the rate at which this machine can hash the file.
-    let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
+    let recording = SparseTestFile::create(directory.join("recording.h5"), mib)?;
     let openssl_per_s = measure_openssl_rate(&recording)?;
 
     // Note the hubs' memory, to see how much the attachment adds.
     let pids = find_hub_pids(network)?;
-    let before = pids.map(figures::resident_mib);
+    let before = pids.map(figures::read_resident_mib);
 
     // Publish the file, and wait until the receiver has its description (manifest). Then fetch the content: first
     // alone, then beside alerts. `&[0]` is the expected exit code.
     let (add_per_s, id) = measure_rate(&recording, || recording.publish(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
-    let (fetch_per_s, _) = measure_rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
+    let (fetch_per_s, _) = measure_rate(&recording, || receiver.run_cli(&["attachment", "get", &id], &[0]))?;
     let fetching_ms = measure_during_fetches(receiver, &id, || send(alerts))?;
 
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
@@ -81,7 +81,7 @@ pub(super) fn measure(
 
     // Free the disk space for later benchmarks.
     for hub in [origin, receiver] {
-        crate::disk::remove(&hub.site.data_directory().join("attachments"))?;
+        crate::disk::remove_directory(&hub.site.data_directory().join("attachments"))?;
     }
 
     Ok(AttachmentBenchResults {
@@ -123,7 +123,7 @@ fn measure_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &P
 
 /// Reads by how much the peak memory of a process exceeds `before`.
 fn read_peak_growth_mib(pid: u32, before: Option<u64>) -> Result<u64> {
-    let (peak, before) = figures::peak_mib(pid).zip(before).context("cannot read the hub's memory usage")?;
+    let (peak, before) = figures::read_peak_resident_mib(pid).zip(before).context("cannot read the hub's memory usage")?;
     Ok(peak.saturating_sub(before))
 }
 
@@ -133,8 +133,8 @@ fn measure_during_fetches(receiver: Hub<'_>, id: &str, measure: impl FnOnce() ->
     std::thread::scope(|scope| {
         let fetches = scope.spawn(|| {
             while !is_done.load(Ordering::SeqCst) {
-                receiver.run(&["attachment", "drop", id], &[0])?;
-                receiver.run(&["attachment", "get", id], &[0])?;
+                receiver.run_cli(&["attachment", "drop", id], &[0])?;
+                receiver.run_cli(&["attachment", "get", id], &[0])?;
             }
             anyhow::Ok(())
         });
@@ -158,9 +158,9 @@ fn send_and_time_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhoo
         let title = format!("Benchmark {number}");
         let began = Instant::now();
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
-        let sent: Value = serde_json::from_slice(&sender.run(&send, &[0])?.stdout)?;
+        let sent: Value = serde_json::from_slice(&sender.run_cli(&send, &[0])?.stdout)?;
         let id = sent["id"].as_str().context("the alert has no id")?;
         samples.push(runtime.block_on(webhook.wait_for_alert(id))?.0 - began);
     }
-    Ok([percentile(&mut samples, 50)?, percentile(&mut samples, 99)?])
+    Ok([compute_percentile_ms(&mut samples, 50)?, compute_percentile_ms(&mut samples, 99)?])
 }

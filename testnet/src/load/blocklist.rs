@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::events;
-use crate::figures::{peak_mib, resident_mib};
+use crate::figures::{read_peak_resident_mib, read_resident_mib};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -71,7 +71,7 @@ struct Download {
 
 /// Publishes `values` values, rounded up to whole events, and times block lists at the hub after a restart has
 /// emptied its caches.
-pub(super) fn measure(
+pub(super) fn benchmark_block_lists(
     story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -82,41 +82,41 @@ pub(super) fn measure(
     let event_count = values.div_ceil(ATTRIBUTES).max(1);
 
     // The peer is stopped whenever possible, so that it takes no processor time.
-    network.stop(peer)?;
+    network.stop_hub(peer)?;
     story.run_step(&format!("Publish {} values to block", event_count * ATTRIBUTES), || {
         publish_large_events(runtime, &network.hub(hub), event_count)
     })?;
 
     story.run_step("Restart the hub and download its lists", || {
-        restart_alone(runtime, network, hub, peer, event_count)?;
+        restart_publish_and_stop_peer(runtime, network, hub, peer, event_count)?;
         let pid = network.pid(hub).context("the hub is not running")?;
         measure_downloads_memory_and_baselines(runtime, &network.hub(hub), pid, &client, event_count)
     })
 }
 
 /// Restarts `hub`, has it publish the event `next_event`, and leaves it running without its peer.
-fn restart_alone(
+fn restart_publish_and_stop_peer(
     runtime: &Runtime,
     network: &mut Network<'_>,
     hub: usize,
     peer: usize,
     next_event: usize,
 ) -> Result<()> {
-    network.stop(hub)?;
+    network.stop_hub(hub)?;
     network.start_stopped_hub(hub)?;
 
     // A restarted hub cannot sign until a peer has confirmed its log.
     network.start_stopped_hub(peer)?;
     network.wait_until_connected()?;
-    publish(runtime, &network.hub(hub), next_event..next_event + 1, 1)?;
-    network.stop(peer)
+    publish_events_dated_now(runtime, &network.hub(hub), next_event..next_event + 1, 1)?;
+    network.stop_hub(peer)
 }
 
 /// Publishes `count` large events, a few at a time.
 fn publish_large_events(runtime: &Runtime, hub: &Hub<'_>, count: usize) -> Result<()> {
     for first in (0..count).step_by(EVENTS_AT_A_TIME) {
         let end = count.min(first + EVENTS_AT_A_TIME);
-        publish(runtime, hub, first..end, ATTRIBUTES)?;
+        publish_events_dated_now(runtime, hub, first..end, ATTRIBUTES)?;
     }
     Ok(())
 }
@@ -129,9 +129,9 @@ fn measure_downloads_memory_and_baselines(
     client: &Client,
     event_count: usize,
 ) -> Result<BlockListBenchResults> {
-    let before = resident_mib(pid).context("the hub's memory is unknown")?;
+    let before = read_resident_mib(pid).context("the hub's memory is unknown")?;
     let mut figures = measure_downloads(runtime, hub, client, event_count)?;
-    figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
+    figures.more_mib = read_peak_resident_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
 
     let list = String::from_utf8(runtime.block_on(client.get(TEXT))?)?;
     (figures.sort_ms, figures.guard_ms) = measure_baselines(&list);
@@ -144,7 +144,7 @@ fn measure_downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: u
     let values = large * ATTRIBUTES;
     let mut bench = DownloadBench { runtime, hub: *hub, client, next_event: large + 1, entries: values + 1 };
 
-    let first = bench.download_checked(TEXT)?;
+    let first = bench.download_and_check_entry_count(TEXT)?;
     let text_mib = first.bytes as f64 / f64::from(1 << 20);
     let mut figures =
         BlockListBenchResults { values, first_ms: first.ms, text_mib, ..BlockListBenchResults::default() };
@@ -167,24 +167,24 @@ struct DownloadBench<'a> {
 }
 
 impl DownloadBench<'_> {
-    fn download(&self, target: &str) -> Result<Download> {
-        self.runtime.block_on(download(self.client, target, None))
+    fn measure_download(&self, target: &str) -> Result<Download> {
+        self.runtime.block_on(time_download(self.client, target, None))
     }
 
     /// Downloads a list, and checks the number of its entries.
-    fn download_checked(&self, target: &str) -> Result<Download> {
+    fn download_and_check_entry_count(&self, target: &str) -> Result<Download> {
         let entries = self.entries;
-        let list = self.download(target)?;
+        let list = self.measure_download(target)?;
         ensure!(list.entries == Some(entries), "{target} has {:?} entries instead of {entries}", list.entries);
         Ok(list)
     }
 
     /// Publishes one more value, so that the hub must update its list, and downloads it.
     fn publish_value_and_download(&mut self, target: &str) -> Result<Download> {
-        publish(self.runtime, &self.hub, self.next_event..self.next_event + 1, 1)?;
+        publish_events_dated_now(self.runtime, &self.hub, self.next_event..self.next_event + 1, 1)?;
         self.next_event += 1;
         self.entries += 1;
-        self.download_checked(target)
+        self.download_and_check_entry_count(target)
     }
 
     /// Times each format of the list after a change.
@@ -201,25 +201,25 @@ impl DownloadBench<'_> {
 
     /// Times conditional and full downloads of an unchanged list, and an empty request to compare them with.
     fn time_unchanged_list(&self, figures: &mut BlockListBenchResults) -> Result<()> {
-        let etag = self.download_checked(TEXT)?.etag;
+        let etag = self.download_and_check_entry_count(TEXT)?.etag;
         figures.not_modified_ms = measure_median(|| {
-            let answer = self.runtime.block_on(download(self.client, TEXT, Some(&etag)))?;
+            let answer = self.runtime.block_on(time_download(self.client, TEXT, Some(&etag)))?;
             ensure!(answer.status == StatusCode::NOT_MODIFIED, "an unchanged list got status {}", answer.status);
             Ok(answer.ms)
         })?;
 
-        figures.first_byte_ms = measure_median(|| Ok(self.download(TEXT)?.first_byte_ms))?;
-        figures.unchanged_ms = measure_median(|| Ok(self.download(TEXT)?.ms))?;
-        figures.round_trip_ms = measure_median(|| Ok(self.download("servers/getVersion")?.ms))?;
+        figures.first_byte_ms = measure_median(|| Ok(self.measure_download(TEXT)?.first_byte_ms))?;
+        figures.unchanged_ms = measure_median(|| Ok(self.measure_download(TEXT)?.ms))?;
+        figures.round_trip_ms = measure_median(|| Ok(self.measure_download("servers/getVersion")?.ms))?;
         Ok(())
     }
 
     /// Times the withdrawal of an event with one value, until the list lacks it.
     fn time_withdrawal(&mut self, event: usize) -> Result<f64> {
         let began = Instant::now();
-        self.hub.run(&["withdraw", &events::uuid(event), "--class", "error", "--reason", "benchmark"], &[0])?;
+        self.hub.run_cli(&["withdraw", &events::derive_event_uuid(event), "--class", "error", "--reason", "benchmark"], &[0])?;
         self.entries -= 1;
-        self.download_checked(TEXT)?;
+        self.download_and_check_entry_count(TEXT)?;
         Ok(ms_since(began))
     }
 
@@ -229,23 +229,23 @@ impl DownloadBench<'_> {
         let sighting = json!({ "value": events::first_attribute_value(0), "type": "1" });
         self.runtime.block_on(self.client.post("sightings/add", sighting.to_string()))?;
         self.entries -= 1;
-        self.download_checked(TEXT)?;
+        self.download_and_check_entry_count(TEXT)?;
         Ok(ms_since(began))
     }
 }
 
 /// Events of today, so that their values have a score.
-fn publish(runtime: &Runtime, hub: &Hub<'_>, numbers: Range<usize>, attributes: usize) -> Result<()> {
+fn publish_events_dated_now(runtime: &Runtime, hub: &Hub<'_>, numbers: Range<usize>, attributes: usize) -> Result<()> {
     let now = format!("\"{}\"", SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
     let event = |number: usize| {
         let written = format!("\"{}\"", events::FIRST_TIMESTAMP + number as u64);
         events::build_event(number, attributes, Some("PAP:GREEN")).replace(&written, &now)
     };
-    runtime.block_on(events::publish(hub.site, numbers, event))
+    runtime.block_on(events::publish_in_batches(hub.site, numbers, event))
 }
 
-async fn download(client: &Client, target: &str, etag: Option<&str>) -> Result<Download> {
-    let mut request = client.request(Method::GET, target).header("accept-encoding", "identity");
+async fn time_download(client: &Client, target: &str, etag: Option<&str>) -> Result<Download> {
+    let mut request = client.build_authenticated_request(Method::GET, target).header("accept-encoding", "identity");
     if let Some(etag) = etag {
         request = request.header("if-none-match", etag);
     }

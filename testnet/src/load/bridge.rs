@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::withdrawal::wait_for_served_state;
-use super::{percentile, throughput};
+use super::{compute_percentile_ms, throughput};
 use crate::consortium::{self, BRIDGE, Consortium, MEMBER};
 use crate::control::ControlConnection;
 use crate::hub::Hub;
@@ -41,7 +41,7 @@ pub(crate) struct BridgeBenchResults {
 /// Benchmarks the exchange between two consortia, each with an ordinary member and a bridge, the hub that exchanges
 /// files with the other side. Measures the rate and peak memory for `objects` objects in bulk, then the
 /// member-to-member latency of up to `samples` single publishes and withdrawals.
-pub(super) fn measure(
+pub(super) fn benchmark_bridge_transfers(
     story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
@@ -81,8 +81,8 @@ fn start_consortia<'a>(
     west: &'a Topology,
     north: &'a Topology,
 ) -> Result<(Consortium<'a>, Consortium<'a>)> {
-    let mut west = Consortium::start("west", programs, west)?;
-    let mut north = Consortium::start("north", programs, north)?;
+    let mut west = Consortium::create_and_start("west", programs, west)?;
+    let mut north = Consortium::create_and_start("north", programs, north)?;
     west.appoint_bridge(&[(north.name, &north.id)])?;
     north.appoint_bridge(&[(west.name, &west.id)])?;
     Ok((west, north))
@@ -96,7 +96,7 @@ fn link_bridges_and_time_transfer(
 ) -> Result<Duration> {
     consortium::link_bridges(west, north)?;
     north.restart_hub(BRIDGE)?;
-    west.network.stop(BRIDGE)?;
+    west.network.stop_hub(BRIDGE)?;
 
     let began = Instant::now();
     west.network.start_stopped_hub(BRIDGE)?;
@@ -108,12 +108,12 @@ fn link_bridges_and_time_transfer(
 /// Waits until a hub has received `count` objects.
 fn wait_for_objects(side: &mut Consortium<'_>, hub: usize, count: usize) -> Result<()> {
     side.network.wait_for(hub, "every object", DEADLINE, |hub| {
-        Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
+        Ok((figures::read_received_object_count(hub.site)? >= Some(count as u64)).then_some(()))
     })
 }
 
 fn read_bridge_peak_mib(side: &Consortium<'_>) -> Result<u64> {
-    side.network.pid(BRIDGE).and_then(figures::peak_mib).context("cannot read the hub's memory usage")
+    side.network.pid(BRIDGE).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory usage")
 }
 
 /// Returns the median and maximum milliseconds until `far` serves a new object, and until it hides a withdrawn one.
@@ -142,5 +142,5 @@ async fn time_publishes_and_withdrawals(owner: Hub<'_>, far: Hub<'_>, samples: u
 }
 
 fn compute_median_and_max_ms(times: &mut [Duration]) -> Result<[f64; 2]> {
-    Ok([percentile(times, 50)?, percentile(times, 100)?])
+    Ok([compute_percentile_ms(times, 50)?, compute_percentile_ms(times, 100)?])
 }

@@ -29,14 +29,14 @@ pub(super) fn import_and_measure_memory(hub: Hub<'_>, pid: Option<u32>, files: &
     if files.is_empty() {
         std::fs::write(&invented[0], build_bundle().to_string())?;
     }
-    let resident = || pid.and_then(figures::resident_mib);
+    let resident = || pid.and_then(figures::read_resident_mib);
     let before = resident();
     for file in if files.is_empty() { invented.as_slice() } else { files } {
         let file = std::path::absolute(file)?;
-        hub.run(&["reference", "import", file.to_str().context("the catalogue's path is not UTF-8")?], &[0])?;
+        hub.run_cli(&["reference", "import", file.to_str().context("the catalogue's path is not UTF-8")?], &[0])?;
     }
     // The hub builds its tables when they are first used.
-    hub.run(&["lookup", "--topic", "actor:G0007"], &[0, NOT_FOUND])?;
+    hub.run_cli(&["lookup", "--topic", "actor:G0007"], &[0, NOT_FOUND])?;
     Ok(resident().zip(before).map(|(after, before)| after.saturating_sub(before)))
 }
 
@@ -62,7 +62,7 @@ fn build_bundle() -> Value {
     }
 
     objects.extend(techniques.into_iter().chain(tactics));
-    json!({ "type": "bundle", "id": format!("bundle--{}", events::uuid(0)), "objects": objects })
+    json!({ "type": "bundle", "id": format!("bundle--{}", events::derive_event_uuid(0)), "objects": objects })
 }
 
 fn build_tactic(n: usize) -> Value {
@@ -84,7 +84,7 @@ fn build_software(n: usize) -> Value {
 
 fn build_uses_relationship(number: usize, user: &Value, used: &Value) -> Value {
     json!({
-        "type": "relationship", "id": format!("relationship--{}", events::uuid(number)),
+        "type": "relationship", "id": format!("relationship--{}", events::derive_event_uuid(number)),
         "relationship_type": "uses", "source_ref": user["id"], "target_ref": used["id"], "description": filler_description(),
     })
 }
@@ -99,7 +99,7 @@ fn build_technique(number: usize, sub: usize) -> Value {
 fn build_entry(type_name: &str, id: &str, mut fields: Value) -> Value {
     let number = id.bytes().fold(0_usize, |number, byte| number.wrapping_mul(131).wrapping_add(byte.into()));
     fields["type"] = type_name.into();
-    fields["id"] = format!("{type_name}--{}", events::uuid(number)).into();
+    fields["id"] = format!("{type_name}--{}", events::derive_event_uuid(number)).into();
     fields["name"] = format!("Invented entry {}", number % 1_000_000).into();
     fields["description"] = filler_description().into();
     fields["modified"] = "2025-01-01T00:00:00.000Z".into();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::options::Options;
-use super::{catalogue, events, percentile};
+use super::{catalogue, events, compute_percentile_ms};
 use crate::browser::{Browser, Request, build_get_request};
 use crate::hub::Hub;
 use crate::misp::client::Client;
@@ -86,7 +86,7 @@ const PAGES: &[PageBenchCase] = &[
     ("search, 100 values", |round, held| value_search_request(round, held, VALUES), "100 of 100 values"),
     (
         "object",
-        |round, held| build_get_request(&format!("/objects/{}", events::uuid(pick_event(round, held)))),
+        |round, held| build_get_request(&format!("/objects/{}", events::derive_event_uuid(pick_event(round, held)))),
         "Related objects",
     ),
     ("release", |_, _| build_get_request("/release"), "Release a file"),
@@ -94,7 +94,7 @@ const PAGES: &[PageBenchCase] = &[
     ("withdrawals", |_, _| build_get_request("/withdrawals"), "benchmark"),
     (
         "receipts",
-        |round, _| build_get_request(&format!("/withdrawals/{}", events::uuid(round % WITHDRAWN))),
+        |round, _| build_get_request(&format!("/withdrawals/{}", events::derive_event_uuid(round % WITHDRAWN))),
         "Receipts",
     ),
     ("consortium", |_, _| build_get_request("/consortium"), "Duty contacts"),
@@ -146,7 +146,7 @@ const SEARCHES: [WordSearchCase; 7] = [
 ];
 
 /// Fills a hub while its only peer is stopped, and asks for each page.
-pub(super) fn measure(
+pub(super) fn benchmark_console_pages(
     story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
@@ -163,7 +163,7 @@ pub(super) fn measure(
         catalogue::import_and_measure_memory(hub, network.pid(HUB), &options.catalogue)
     })?;
     story.run_step(&format!("Publish {event_count} events"), || {
-        runtime.block_on(events::publish(hub.site, 0..event_count, |n| events::build_related_event(n, attributes)))
+        runtime.block_on(events::publish_in_batches(hub.site, 0..event_count, |n| events::build_related_event(n, attributes)))
     })?;
 
     let results = time_pages_of_filled_hub(story, runtime, &network, event_count, attributes)?;
@@ -176,7 +176,7 @@ fn start_hub_alone<'a>(story: &StepReporter, programs: &'a Programs, topology: &
     founding::found_consortium(story, programs, topology, None)?;
     topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
     let mut network = Network::start_connected(programs, topology)?;
-    network.stop(PEER)?;
+    network.stop_hub(PEER)?;
     Ok(network)
 }
 
@@ -192,24 +192,24 @@ pub(super) fn time_pages_of_filled_hub(
     let began = Instant::now();
     accounts::add_staff(hub)?;
     let browser =
-        story.run_step("Sign in and wait for the statistics", || runtime.block_on(sign_in_and_withdraw_events(hub)))?;
+        story.run_step("Sign in and wait for the statistics", || runtime.block_on(prepare_session_and_await_statistics(hub)))?;
     let first_count_s = began.elapsed().as_secs_f64();
     let client = Client::create_account(&hub, "analyst", "--kind person")?;
     let analysis =
         story.run_step("Search, relate and report", || runtime.block_on(time_analysis_requests(&client, held)))?;
     let mut pages = story.run_step("Ask for every page", || runtime.block_on(time_pages(&browser, held)))?;
     pages.push(
-        story.run_step("Watch actors", || runtime.block_on(time_watched_inbox(hub, &browser, held, attributes)))?,
+        story.run_step("Watch actors", || runtime.block_on(fill_and_time_watched_inbox(hub, &browser, held, attributes)))?,
     );
-    let resident_mib = network.pid(HUB).and_then(figures::resident_mib);
+    let resident_mib = network.pid(HUB).and_then(figures::read_resident_mib);
     Ok(ConsoleBenchResults { events: held, pages, analysis, first_count_s, resident_mib, catalogue_mib: None })
 }
 
-async fn sign_in_and_withdraw_events(hub: Hub<'_>) -> Result<Browser> {
+async fn prepare_session_and_await_statistics(hub: Hub<'_>) -> Result<Browser> {
     let browser = Browser::sign_in(hub).await?;
     let began = Instant::now();
     for number in 0..WITHDRAWN {
-        let form = vec![("object", events::uuid(number)), ("class", "error".into()), ("reason", "benchmark".into())];
+        let form = vec![("object", events::derive_event_uuid(number)), ("class", "error".into()), ("reason", "benchmark".into())];
         browser.fetch_page(("/withdrawals".to_owned(), form)).await?;
     }
     while !browser.fetch_page(build_get_request("/")).await?.contains(COUNTED) {
@@ -227,7 +227,7 @@ async fn time_analysis_requests(client: &Client, event_count: usize) -> Result<V
     }
 
     let related = async |round| {
-        let target = format!("search/related/{}", events::uuid(pick_event(round, event_count)));
+        let target = format!("search/related/{}", events::derive_event_uuid(pick_event(round, event_count)));
         check_not_empty(&client.get(&target).await?, "related")
     };
     timings.push(time_request("related objects", RELATED_MS_MAX, related).await?);
@@ -262,7 +262,7 @@ async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
     for ((name, request, expected), link) in direct.chain(LINKED.map(|(page, link)| (page, Some(link)))) {
         let mut requests = Vec::new();
         for request in (0..ROUNDS).map(|round| request(round, held)) {
-            requests.push(if let Some(link) = link { browser.find_link(request, link).await? } else { request });
+            requests.push(if let Some(link) = link { browser.fetch_page_and_find_link(request, link).await? } else { request });
         }
         let open = async |round: usize| {
             let html = browser.fetch_page(requests[round].clone()).await?;
@@ -275,13 +275,13 @@ async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
 }
 
 /// Times the inbox of a person whose watched actors all have new reports.
-async fn time_watched_inbox(hub: Hub<'_>, browser: &Browser, held: usize, attributes: usize) -> Result<Timing> {
+async fn fill_and_time_watched_inbox(hub: Hub<'_>, browser: &Browser, held: usize, attributes: usize) -> Result<Timing> {
     for actor in (0..WATCHED).map(|number| events::actor_name(number * events::CLUSTER)) {
         browser.fetch_page(("/search/saved".to_owned(), vec![("topics", format!("actor:{actor}"))])).await?;
     }
     // The dry runs have used the numbers in between.
     let first = held + ROUNDS;
-    events::publish(hub.site, first..first + LATER, |n| events::build_related_event(n, attributes)).await?;
+    events::publish_in_batches(hub.site, first..first + LATER, |n| events::build_related_event(n, attributes)).await?;
     let open = async |_| {
         ensure!(
             browser.fetch_page(build_get_request("/inbox")).await?.contains("Phishing campaign"),
@@ -301,7 +301,7 @@ async fn time_request(name: &'static str, limit_ms: f64, request: impl AsyncFn(u
         samples.push(began.elapsed());
     }
     let slowest_ms = samples.iter().max().map_or(0.0, |slowest| slowest.as_secs_f64() * 1e3);
-    Ok(Timing { name, median_ms: percentile(&mut samples, 50)?, slowest_ms, limit_ms, ranked_ms: None })
+    Ok(Timing { name, median_ms: compute_percentile_ms(&mut samples, 50)?, slowest_ms, limit_ms, ranked_ms: None })
 }
 
 fn text_search_request(text: String) -> Request {

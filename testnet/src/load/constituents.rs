@@ -30,12 +30,12 @@ pub(crate) struct ConstituentBenchResults {
 }
 
 /// Imports `accounts` constituents at the hub `at`, publishes events about their networks, and times the matching.
-pub(super) fn measure(
+pub(super) fn benchmark_import_and_matching(
     network: &mut Network<'_>,
     (at, other): (usize, usize),
     accounts: usize,
 ) -> Result<ConstituentBenchResults> {
-    network.stop(other)?;
+    network.stop_hub(other)?;
     let hub = network.hub(at);
 
     let began = Instant::now();
@@ -44,7 +44,7 @@ pub(super) fn measure(
     let batches = publish_batches(hub, &network.hub(other).site.country, accounts)?;
 
     // Restart to clear the caches.
-    network.stop(at)?;
+    network.stop_hub(at)?;
     network.start_stopped_hub(at)?;
 
     let (match_s, _) = time_batch_matches(hub, &batches)?;
@@ -68,7 +68,7 @@ fn publish_batches(hub: Hub<'_>, recipient: &str, accounts: usize) -> Result<Vec
         std::fs::write(&file, batch.to_string())?;
 
         // TLP:AMBER needs an addressee, which gets none of the victims.
-        hub.run(&["publish", &file, "--to", recipient], &[0])?;
+        hub.run_cli(&["publish", &file, "--to", recipient], &[0])?;
         batches.push((uuid, concerned));
     }
     Ok(batches)
@@ -76,7 +76,7 @@ fn publish_batches(hub: Hub<'_>, recipient: &str, accounts: usize) -> Result<Vec
 
 /// Runs `cresset concerns`, and parses its output.
 fn query_concerns(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
-    Ok(serde_json::from_slice(&hub.run(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
+    Ok(serde_json::from_slice(&hub.run_cli(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
 }
 
 /// Asks whom each batch concerns. Returns the seconds for all, and the last answer.
@@ -107,18 +107,18 @@ pub(super) fn register_constituents(hub: Hub<'_>, accounts: usize) -> Result<Vec
     let keys = hub.site.directory.join("keys.csv");
     let header = "organisation,sector,need_to_know,email,networks,domains,products\n".to_owned();
     std::fs::write(&table, (0..accounts).fold(header, |text, number| text + &format_csv_row(number)))?;
-    hub.run(&["account", "import", &table.to_string_lossy(), "--keys-out", &keys.to_string_lossy()], &[0])?;
+    hub.run_cli(&["account", "import", &table.to_string_lossy(), "--keys-out", &keys.to_string_lossy()], &[0])?;
     let rows = std::fs::read_to_string(keys)?;
     Ok(rows.lines().skip(1).filter_map(|row| row.rsplit(',').next()).map(str::to_owned).collect())
 }
 
-fn address(constituent: usize, host: usize) -> Ipv4Addr {
+fn constituent_host_address(constituent: usize, host: usize) -> Ipv4Addr {
     Ipv4Addr::from(FIRST_ADDRESS + (constituent * ADDRESSES + host) as u32)
 }
 
 fn format_csv_row(number: usize) -> String {
     let sector = ["energy", "health", "transport"][number % 3];
-    let network = address(number, 0);
+    let network = constituent_host_address(number, 0);
     let domain = format!("org{number}.example");
     format!(
         "Organisation {number},{sector},yes,soc@{domain},{network}/26,{domain},Fortinet FortiOS 7.{}.1\n",
@@ -130,7 +130,7 @@ fn format_csv_row(number: usize) -> String {
 fn build_event(number: usize, accounts: usize) -> Value {
     json!({
         "tlp": "AMBER", "classification.taxonomy": "malicious-code", "classification.type": "infected-system",
-        "malware.name": "qakbot", "source.ip": address(number % accounts, 1 + number / accounts).to_string(),
+        "malware.name": "qakbot", "source.ip": constituent_host_address(number % accounts, 1 + number / accounts).to_string(),
         "source.port": 1_024 + number % 60_000, "source.asn": 64_496, "source.geolocation.cc": "AT",
         "destination.ip": "198.51.100.22", "destination.port": 443,
         "time.source": "2026-11-02T08:16:00+00:00", "time.observation": "2026-11-02T08:20:00+00:00",

@@ -35,7 +35,7 @@ pub(super) fn build_event(number: usize, attributes: usize, tag: Option<&str>) -
 pub(super) fn build_related_event(number: usize, attributes: usize) -> String {
     let actor = format!(r#"misp-galaxy:threat-actor=\"{}\""#, actor_name(number));
     let technique = format!(r#"misp-galaxy:mitre-attack-pattern=\"Technique - T15{}6\""#, number % 10);
-    let event = build_event_with_texts(number, attributes, &title(number), "landing page", &[&actor, &technique]);
+    let event = build_event_with_texts(number, attributes, &format_event_title(number), "landing page", &[&actor, &technique]);
     // The situation page and the report count only what is dated in their period.
     let event = event.replacen("2023-11-14", &jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(), 1);
     let sample = format!(
@@ -46,7 +46,7 @@ pub(super) fn build_related_event(number: usize, attributes: usize) -> String {
 }
 
 /// The title of a [`build_related_event`] event.
-pub(super) fn title(number: usize) -> String {
+pub(super) fn format_event_title(number: usize) -> String {
     format!("Phishing campaign {} of {} against grid operators (fictional)", campaign_name(number), actor_name(number))
 }
 
@@ -80,7 +80,7 @@ pub(super) fn build_event_with_texts(
     tags: &[&str],
 ) -> String {
     let time = FIRST_TIMESTAMP + number as u64;
-    let uuid = uuid(number);
+    let uuid = derive_event_uuid(number);
     let tag = tags.iter().map(|tag| format!(r#",{{"name":"{tag}"}}"#)).collect::<Vec<_>>().concat();
     let mut text = format!(
         r#"{{"Event":{{"uuid":"{uuid}","info":"{title}","date":"2023-11-14","timestamp":"{time}","publish_timestamp":"{time}","analysis":"2","threat_level_id":"3","distribution":"3","published":true,"Tag":[{{"name":"tlp:green"}}{tag}],"Attribute":["#
@@ -106,7 +106,7 @@ pub(super) fn attribute_value(event: usize, attribute: usize) -> String {
     format!("{}.example.org", derive_uuid_and_name(event, attribute).1)
 }
 
-pub(super) fn uuid(number: usize) -> String {
+pub(super) fn derive_event_uuid(number: usize) -> String {
     derive_uuid_and_name(number, usize::MAX).0
 }
 
@@ -119,7 +119,7 @@ fn derive_uuid_and_name(event: usize, element: usize) -> (String, String) {
 }
 
 /// Publishes `make(n)` for each number, several documents at a time, and waits until all are signed.
-pub(super) async fn publish(site: &HubSite, numbers: Range<usize>, make: impl Fn(usize) -> String) -> Result<()> {
+pub(super) async fn publish_in_batches(site: &HubSite, numbers: Range<usize>, make: impl Fn(usize) -> String) -> Result<()> {
     let numbers = &numbers;
     let make = &make;
     let connection = |lane: usize| async move {

@@ -53,7 +53,7 @@ pub(super) fn compare_live_and_history_delivery(
 
     // Restart the hubs, so that their peak memory reflects only the catching up. The publisher is stopped before the
     // roster is imported, so that it cannot begin before the clock starts.
-    network.stop(ORIGIN)?;
+    network.stop_hub(ORIGIN)?;
     network.hub(MEMBER).import_roster(&roster)?;
     network.stop_all()?;
     let began = Instant::now();
@@ -75,20 +75,20 @@ fn admit_newcomer(programs: &Programs, topology: &Topology, consortium: &str) ->
 fn measure_live_delivery(runtime: &Runtime, topology: &Topology, count: usize) -> Result<f64> {
     let began = Instant::now();
     let event = |number| events::build_event(number, events::KILOBYTE_ATTRIBUTES, None);
-    runtime.block_on(events::publish(&topology.hubs[ORIGIN], 0..count, event))?;
+    runtime.block_on(events::publish_in_batches(&topology.hubs[ORIGIN], 0..count, event))?;
     measure_arrival_rate(&topology.hubs[MEMBER], count, began)
 }
 
 /// Reads the peak memory of origin, member and newcomer.
 fn read_peak_mib(network: &Network<'_>) -> Result<[u64; 3]> {
-    let peak = |hub| network.pid(hub).and_then(figures::peak_mib).context("cannot read the memory of a hub");
+    let peak = |hub| network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the memory of a hub");
     Ok([peak(ORIGIN)?, peak(MEMBER)?, peak(NEWCOMER)?])
 }
 
 /// Waits until a hub has received `count` objects, and returns the objects per second.
 fn measure_arrival_rate(site: &HubSite, count: usize, began: Instant) -> Result<f64> {
     poll_until_some("all events", DEADLINE, || {
-        let received = figures::objects_received(site)?.unwrap_or(0);
+        let received = figures::read_received_object_count(site)?.unwrap_or(0);
         ensure!(received >= count as u64, "{received} of {count} events came");
         Ok(Some(count as f64 / began.elapsed().as_secs_f64()))
     })

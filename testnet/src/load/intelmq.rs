@@ -52,22 +52,22 @@ pub(crate) struct IntelMqBenchResults {
 /// Benchmarks the hub's endpoint for IntelMQ, a tool that processes feeds of security events. Measures events per
 /// second for submitting in batches, reading them back, and submitting one by one. Rounds `events` up to a multiple
 /// of 10,000, so that no partial batch is left waiting at the hub.
-pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBenchResults> {
+pub(super) async fn benchmark_intelmq_endpoint(hub: &Hub<'_>, events: usize) -> Result<IntelMqBenchResults> {
     let client = Client::create_account(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);
-    let objects_before = hub.status()?.objects;
+    let objects_before = hub.fetch_status()?.objects;
     let bodies = build_request_bodies(events);
 
     // The hub acknowledges events first, and publishes them later. Both rates count from the first request.
     let began = Instant::now();
     submit_batches(&client, bodies).await?;
-    let acknowledged_per_s = per_second(events, began);
+    let acknowledged_per_s = rate_per_second_since(events, began);
     wait_until_published(hub, events, began).await?;
-    let published_per_s = per_second(events, began);
+    let published_per_s = rate_per_second_since(events, began);
 
     // Read the events back. Count the objects into which the hub packed them before the single events add more.
     let collected_per_s = measure_collection(&client, events).await?;
-    let objects = hub.status()?.objects - objects_before;
+    let objects = hub.fetch_status()?.objects - objects_before;
     let single_per_s = measure_single_submissions(&client).await?;
 
     // For comparison, the rate of a minimal bot of IntelMQ itself, if that is installed.
@@ -105,7 +105,7 @@ async fn wait_until_published(hub: &Hub<'_>, events: usize, began: Instant) -> R
     for request in 0..REQUESTS_AT_A_TIME {
         let last = build_event(events - 1 - request * EVENTS_PER_REQUEST);
         let search = ["search", last["source.ip"].as_str().context("no address")?];
-        while !String::from_utf8(hub.run(&search, &[0, 5])?.stdout)?.contains(FEED) {
+        while !String::from_utf8(hub.run_cli(&search, &[0, 5])?.stdout)?.contains(FEED) {
             ensure!(began.elapsed() < DEADLINE, "the events are not published");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -123,7 +123,7 @@ async fn measure_collection(client: &Client, events: usize) -> Result<f64> {
         collected += String::from_utf8(page)?.matches(FEED).count();
     }
     ensure!(collected == events, "{collected} of {events} events were collected");
-    Ok(per_second(events, began))
+    Ok(rate_per_second_since(events, began))
 }
 
 /// Submits events one by one, and returns the events per second.
@@ -132,7 +132,7 @@ async fn measure_single_submissions(client: &Client) -> Result<f64> {
     for n in 0..SINGLE_EVENTS {
         client.post(EVENTS, build_event(n).to_string()).await?;
     }
-    Ok(per_second(SINGLE_EVENTS, began))
+    Ok(rate_per_second_since(SINGLE_EVENTS, began))
 }
 
 /// Events per second of a minimal IntelMQ bot, or `None` if IntelMQ is not installed.
@@ -143,7 +143,7 @@ fn measure_intelmq_baseline() -> Result<Option<f64>> {
     Ok(Some(String::from_utf8(output.stdout)?.trim().parse()?))
 }
 
-fn per_second(events: usize, began: Instant) -> f64 {
+fn rate_per_second_since(events: usize, began: Instant) -> f64 {
     events as f64 / began.elapsed().as_secs_f64()
 }
 

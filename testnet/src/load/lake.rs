@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::events;
-use crate::figures::peak_mib;
+use crate::figures::read_peak_resident_mib;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::story::StepReporter;
@@ -40,7 +40,7 @@ pub(crate) struct LakeBenchResults {
 /// Benchmarks the export of observables (values such as domains and addresses) into the table files of a data lake.
 ///
 /// At the given size and at ten times that, it times a full export, and another after one event is withdrawn.
-pub(super) fn measure(
+pub(super) fn benchmark_lake_exports(
     story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -59,7 +59,7 @@ pub(super) fn measure(
         // Top the hub up to `size` events, with its peer stopped. Each earlier round withdrew one event, which must
         // be made up for.
         let end = size + measured.len();
-        network.stop(peer)?;
+        network.stop_hub(peer)?;
         story.run_step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
             publish_events(runtime, network, hub, published..end)
         })?;
@@ -68,7 +68,7 @@ pub(super) fn measure(
         // The restart empties the hub's caches.
         let tables = directory.join(format!("tables-{size}"));
         let mut figures = story.run_step("Restart it and export", || {
-            network.stop(hub)?;
+            network.stop_hub(hub)?;
             network.start_stopped_hub(hub)?;
             measure_export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
         })?;
@@ -91,7 +91,7 @@ fn publish_events(runtime: &Runtime, network: &Network<'_>, hub: usize, numbers:
     let event = |n| events::build_event(n, ATTRIBUTES, None);
     let end = numbers.end;
     for first in numbers.step_by(EVENTS_AT_A_TIME) {
-        runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event))?;
+        runtime.block_on(events::publish_in_batches(site, first..end.min(first + EVENTS_AT_A_TIME), event))?;
     }
     Ok(())
 }
@@ -100,7 +100,7 @@ fn publish_events(runtime: &Runtime, network: &Network<'_>, hub: usize, numbers:
 fn withdraw_event(network: &Network<'_>, hub: usize, number: usize) -> Result<()> {
     let event: Value = serde_json::from_str(&events::build_event(number, 0, None))?;
     let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;
-    network.hub(hub).run(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
+    network.hub(hub).run_cli(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
     Ok(())
 }
 
@@ -116,7 +116,7 @@ fn measure_export(
     observables: usize,
 ) -> Result<LakeBenchResults> {
     let exported_per_s = observables as f64 / time_export(network, hub, tables, observables)?;
-    let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
+    let peak_mib = network.pid(hub).and_then(read_peak_resident_mib).context("the hub's memory is unknown")?;
     let sizes = read_file_sizes(&tables.join("observables"))?;
 
     // For comparison, read the same values through the MISP search API, up to a limit.
@@ -151,7 +151,7 @@ fn measure_search_rate(runtime: &Runtime, client: &Client, limit: usize) -> Resu
 fn time_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
     let tables = tables.to_string_lossy();
     let began = Instant::now();
-    let output = network.hub(hub).run(&["--json", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;
+    let output = network.hub(hub).run_cli(&["--json", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;
     let seconds = began.elapsed().as_secs_f64();
     let summary: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(summary["rows"]["observables"] == observables, "expected {observables} observables: {summary}");

@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{events, percentile};
+use super::{events, compute_percentile_ms};
 use crate::misp::client::Client;
 
 const ROUNDS: usize = 3;
@@ -34,12 +34,12 @@ pub(super) async fn measure_large_event_publishing(
         std::hint::black_box(serde_json::to_vec(&serde_json::from_str::<Value>(&event)?)?);
         json.push(began.elapsed());
         let began = Instant::now();
-        client.push(event).await?;
+        client.push_event(event).await?;
         published.push(began.elapsed());
     }
     Ok(LargeEventBenchResults {
         attributes,
-        published_ms: percentile(&mut published, 50)?,
-        json_ms: percentile(&mut json, 50)?,
+        published_ms: compute_percentile_ms(&mut published, 50)?,
+        json_ms: compute_percentile_ms(&mut json, 50)?,
     })
 }

@@ -33,7 +33,7 @@ pub(crate) struct Latency {
 }
 
 /// Publishes `count` urgent objects one by one, and times the acknowledgement and the arrival at every other hub.
-pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Latency> {
+pub(crate) fn measure_urgent_publish_latency(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Latency> {
     runtime.block_on(async {
         let mut receivers = connect_to_receivers(network, publisher).await?;
         let site = network.hub(publisher).site;
@@ -68,10 +68,10 @@ impl LatencySamples {
     fn into_percentiles(mut self) -> Result<Latency> {
         Ok(Latency {
             samples: self.stored.len(),
-            acknowledged_p50_ms: percentile(&mut self.acknowledged, 50)?,
-            stored_p50_ms: percentile(&mut self.stored, 50)?,
-            stored_p99_ms: percentile(&mut self.stored, 99)?,
-            sign_p50_ms: percentile(&mut self.signed, 50)?,
+            acknowledged_p50_ms: compute_percentile_ms(&mut self.acknowledged, 50)?,
+            stored_p50_ms: compute_percentile_ms(&mut self.stored, 50)?,
+            stored_p99_ms: compute_percentile_ms(&mut self.stored, 99)?,
+            sign_p50_ms: compute_percentile_ms(&mut self.signed, 50)?,
         })
     }
 }
@@ -128,7 +128,7 @@ async fn time_arrival(
 }
 
 /// Returns a percentile in milliseconds.
-pub(crate) fn percentile(samples: &mut [Duration], percent: usize) -> Result<f64> {
+pub(crate) fn compute_percentile_ms(samples: &mut [Duration], percent: usize) -> Result<f64> {
     samples.sort();
     let at = samples.len() * percent / 100;
     let sample = samples.get(at.min(samples.len().saturating_sub(1))).context("nothing was measured")?;
@@ -142,8 +142,8 @@ mod tests {
     #[test]
     fn percentiles_are_of_the_sorted_samples() {
         let mut samples: Vec<Duration> = (1..=100).rev().map(Duration::from_millis).collect();
-        assert_eq!(percentile(&mut samples, 50).unwrap(), 51.0);
-        assert_eq!(percentile(&mut samples, 99).unwrap(), 100.0);
-        assert!(percentile(&mut [], 50).is_err());
+        assert_eq!(compute_percentile_ms(&mut samples, 50).unwrap(), 51.0);
+        assert_eq!(compute_percentile_ms(&mut samples, 99).unwrap(), 100.0);
+        assert!(compute_percentile_ms(&mut [], 50).is_err());
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::percentile;
+use super::compute_percentile_ms;
 use crate::consortium::{self, Consortium};
 use crate::process::Programs;
 use crate::story::StepReporter;
@@ -41,7 +41,7 @@ pub(crate) struct MatchingBenchResults {
 /// Benchmarks private matching, in which an asker learns which of its values other hubs (the holders) have.
 /// Measures what offering `offered` values, rounded up to whole objects, costs one holder, and times a query to
 /// all.
-pub(super) fn measure(
+pub(super) fn benchmark_private_matching(
     story: &StepReporter,
     programs: &Programs,
     directory: &Path,
@@ -55,7 +55,7 @@ pub(super) fn measure(
 
     let mut hubs =
         story.run_step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
-            let mut hubs = Consortium::start("matching", programs, &topology)?;
+            let mut hubs = Consortium::create_and_start("matching", programs, &topology)?;
 
             // Only hubs with this role in the member list may take part.
             matching::assign_matching_role(&mut hubs, countries.len())?;
@@ -94,7 +94,7 @@ fn measure_offer_cost(hubs: &mut Consortium<'_>, offered: usize) -> Result<(f64,
     hubs.restart_hub(LARGE)?;
     let (cpu_before, mib_before) = read_resource_usage(hubs)?;
 
-    enable_offer(hubs, LARGE)?;
+    configure_matching_and_restart(hubs, LARGE)?;
     wait_for_offers(hubs, 1)?;
     let (cpu, mib) = read_resource_usage(hubs)?;
 
@@ -106,13 +106,13 @@ fn measure_offer_cost(hubs: &mut Consortium<'_>, offered: usize) -> Result<(f64,
 /// Has the small holders make their offers too, and waits for all.
 fn enable_remaining_offers(hubs: &mut Consortium<'_>) -> Result<()> {
     for holder in LARGE + 1..=HOLDERS {
-        enable_offer(hubs, holder)?;
+        configure_matching_and_restart(hubs, holder)?;
     }
     wait_for_offers(hubs, HOLDERS)
 }
 
 /// Restarts a holder with a quota that suffices for all queries.
-fn enable_offer(hubs: &mut Consortium<'_>, holder: usize) -> Result<()> {
+fn configure_matching_and_restart(hubs: &mut Consortium<'_>, holder: usize) -> Result<()> {
     hubs.hub(holder).site.append_config(&format!("[matching]\nper_day = {}", ASKED * ROUNDS))?;
     hubs.restart_hub(holder)
 }
@@ -134,7 +134,7 @@ fn time_queries(hubs: &Consortium<'_>, file: &Path) -> Result<[f64; 2]> {
         let is_right = query.hubs.len() == HOLDERS && query.hubs.iter().all(|holder| holder.matches == MATCHES);
         ensure!(is_right, "the answers are {:?}", query.hubs);
     }
-    Ok([percentile(&mut times, 50)?, percentile(&mut times, 100)?])
+    Ok([compute_percentile_ms(&mut times, 50)?, compute_percentile_ms(&mut times, 100)?])
 }
 
 fn generate_values(holder: usize, numbers: Range<usize>) -> Vec<String> {
@@ -143,7 +143,7 @@ fn generate_values(holder: usize, numbers: Range<usize>) -> Vec<String> {
 
 /// Processor seconds and peak MiB of the large holder since its start.
 fn read_resource_usage(hubs: &Consortium<'_>) -> Result<(f64, u64)> {
-    let of = |pid| figures::cpu_seconds(pid).zip(figures::peak_mib(pid));
+    let of = |pid| figures::read_cpu_seconds(pid).zip(figures::read_peak_resident_mib(pid));
     hubs.network.pid(LARGE).and_then(of).context("cannot read the hub's processor time and memory")
 }
 

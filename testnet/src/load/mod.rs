@@ -38,7 +38,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::runtime::Runtime;
 
 use self::hubs::{AWAY, OFFICERS, PUBLISHER, READER, found_and_start_network};
-pub(crate) use self::latency::percentile;
+pub(crate) use self::latency::compute_percentile_ms;
 use self::options::BenchmarkKind;
 pub(crate) use self::options::Options;
 pub(crate) use self::results::BenchmarkResults;
@@ -86,7 +86,7 @@ struct BenchContext<'a> {
 }
 
 /// Runs the selected benchmarks in a new directory, and prints the table of results.
-pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResults> {
+pub(crate) fn run_benchmarks(directory: &Path, options: &Options) -> Result<BenchmarkResults> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, 3, OFFICERS)?;
     let story = StepReporter::new();
@@ -192,8 +192,8 @@ fn measure_word_index(context: &BenchContext<'_>, figures: &mut BenchmarkResults
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
-    network.stop(AWAY)?;
-    let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
+    network.stop_hub(AWAY)?;
+    let measure = || runtime.block_on(words::measure_word_index_cost(network.hub(PUBLISHER).site, options.bulk));
     figures.words = Some(story.run_step("Publish events with and without words", measure)?);
     network.stop_all()
 }
@@ -204,7 +204,7 @@ fn measure_lake(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> R
     let topology = Topology::create(&directory, 2, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
     let hubs = (PUBLISHER, AWAY);
-    figures.lake = lake::measure(story, runtime, &mut network, hubs, &directory, options.observables)?;
+    figures.lake = lake::benchmark_lake_exports(story, runtime, &mut network, hubs, &directory, options.observables)?;
     network.stop_all()
 }
 
@@ -213,7 +213,7 @@ fn measure_blocklist(context: &BenchContext<'_>, figures: &mut BenchmarkResults)
     let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
     let hubs = (PUBLISHER, AWAY);
-    figures.blocklist = Some(blocklist::measure(story, runtime, &mut network, hubs, options.listed)?);
+    figures.blocklist = Some(blocklist::benchmark_block_lists(story, runtime, &mut network, hubs, options.listed)?);
     network.stop_all()
 }
 
@@ -221,7 +221,7 @@ fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResul
     let BenchContext { story, programs, directory, options, .. } = *context;
     let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
-    let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
+    let measure = || constituents::benchmark_import_and_matching(&mut network, (PUBLISHER, AWAY), options.constituents.into());
     figures.constituents = Some(story.run_step("Import constituents, and match events against them", measure)?);
     network.stop_all()
 }
@@ -230,7 +230,7 @@ fn measure_withdrawal(context: &BenchContext<'_>, figures: &mut BenchmarkResults
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
-    let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
+    let measure = || runtime.block_on(withdrawal::measure_publish_and_withdrawal_latency(&network, options.urgent));
     figures.withdrawal = Some(story.run_step("Publish and withdraw objects one by one", measure)?);
     network.stop_all()
 }
@@ -239,7 +239,7 @@ fn measure_alerts(context: &BenchContext<'_>, figures: &mut BenchmarkResults) ->
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
     founding::found_consortium(story, programs, &topology, None)?;
-    let webhooks = alerts::configure(runtime, &topology, directory)?;
+    let webhooks = alerts::add_webhooks_and_consoles(runtime, &topology, directory)?;
     let mut network = Network::start_connected(programs, &topology)?;
     let measure = || alerts::measure_alert_latencies(runtime, &network, webhooks, options.urgent, options.bulk);
     figures.alerts = Some(story.run_step("Send alerts one by one, then during an import", measure)?);
@@ -250,10 +250,10 @@ fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResult
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
     founding::found_consortium(story, programs, &topology, None)?;
-    let webhook = alerts::configure(runtime, &topology, directory)?.pop().context("there is no receiver")?;
+    let webhook = alerts::add_webhooks_and_consoles(runtime, &topology, directory)?.pop().context("there is no receiver")?;
     let mut network = Network::start_connected(programs, &topology)?;
     let load = (options.mib, options.urgent);
-    let measure = || attachments::measure(runtime, &mut network, webhook, directory, load);
+    let measure = || attachments::benchmark_attachment_sharing(runtime, &mut network, webhook, directory, load);
     figures.attachments = Some(story.run_step("Add, fetch and save an attachment, and send alerts", measure)?);
     network.stop_all()
 }
@@ -261,7 +261,7 @@ fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResult
 fn measure_bridge(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let load = (options.bridged, options.urgent);
-    figures.bridge = Some(bridge::measure(story, runtime, programs, directory, load)?);
+    figures.bridge = Some(bridge::benchmark_bridge_transfers(story, runtime, programs, directory, load)?);
     Ok(())
 }
 
@@ -274,7 +274,7 @@ fn measure_history(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -
 
 fn measure_matching(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, programs, directory, options, .. } = *context;
-    figures.matching = Some(matching::measure(story, programs, directory, options.offered)?);
+    figures.matching = Some(matching::benchmark_private_matching(story, programs, directory, options.offered)?);
     Ok(())
 }
 
@@ -291,7 +291,7 @@ fn measure_postgres(context: &BenchContext<'_>, figures: &mut BenchmarkResults) 
 fn measure_console(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
-    figures.console = Some(console::measure(story, runtime, programs, &topology, options)?);
+    figures.console = Some(console::benchmark_console_pages(story, runtime, programs, &topology, options)?);
     Ok(())
 }
 
@@ -323,7 +323,7 @@ fn measure_writes(
     if options.is_selected(BenchmarkKind::Urgent) {
         let title = format!("Publish {} urgent objects one by one", options.urgent);
         figures.latency =
-            Some(story.run_step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
+            Some(story.run_step(&title, || latency::measure_urgent_publish_latency(runtime, network, PUBLISHER, options.urgent))?);
     }
 
     // The API that analysts' MISP tools call.
@@ -356,8 +356,8 @@ fn measure_large_events(
     network: &mut Network<'_>,
     attributes: usize,
 ) -> Result<large::LargeEventBenchResults> {
-    network.stop(AWAY)?;
-    network.stop(READER)?;
+    network.stop_hub(AWAY)?;
+    network.stop_hub(READER)?;
     let client = Client::create_account(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
     let title = format!("Submit events of {attributes} attributes");
     story.run_step(&title, || runtime.block_on(large::measure_large_event_publishing(&client, attributes)))
@@ -371,8 +371,8 @@ fn measure_intelmq(
     events: usize,
 ) -> Result<intelmq::IntelMqBenchResults> {
     for recipient in network.running_hubs().into_iter().filter(|hub| *hub != PUBLISHER) {
-        network.stop(recipient)?;
+        network.stop_hub(recipient)?;
     }
     let title = format!("Send and collect {events} IntelMQ events");
-    story.run_step(&title, || runtime.block_on(intelmq::measure(&network.hub(PUBLISHER), events)))
+    story.run_step(&title, || runtime.block_on(intelmq::benchmark_intelmq_endpoint(&network.hub(PUBLISHER), events)))
 }

@@ -22,7 +22,7 @@ const TOPIC: &str = "events";
 /// Measures how many messages per second the MQTT broker mosquitto delivers from one publisher to two subscribers.
 /// It is the baseline for the hubs' delivery rate: the same messages over TLS, without signing, policy or storage.
 /// Returns `None` if mosquitto is not installed.
-pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f64>> {
+pub(super) fn measure_broker_throughput(directory: &Path, messages: &[String]) -> Result<Option<f64>> {
     let [Some(broker), Some(publisher), Some(subscriber)] =
         ["mosquitto", "mosquitto_pub", "mosquitto_sub"].map(find_program)
     else {

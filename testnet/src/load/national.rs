@@ -66,7 +66,7 @@ pub(super) fn measure_misp_clients(
 ) -> Result<MispBenchResults> {
     let writer_client = Client::create_default_account(&network.hub(writer))?;
     let reader_client = Client::create_default_account(&network.hub(reader))?;
-    let objects_before = network.hub(reader).status()?.objects as usize;
+    let objects_before = network.hub(reader).fetch_status()?.objects as usize;
 
     runtime.block_on(async {
         // Time the submissions, then add more events for the reader to pull.
@@ -103,11 +103,11 @@ async fn measure_large_event_and_submissions(
     client: &Client,
     large_attributes: usize,
 ) -> Result<(f64, Vec<(SubmissionPattern, f64)>)> {
-    client.push(build_event("national warm-up", 1).to_string()).await?;
+    client.push_event(build_event("national warm-up", 1).to_string()).await?;
 
     // Stop the recipients, which in production would not share the publisher's CPUs.
     let others: Vec<usize> = network.running_hubs().into_iter().filter(|hub| *hub != writer).collect();
-    others.iter().try_for_each(|hub| network.stop(*hub))?;
+    others.iter().try_for_each(|hub| network.stop_hub(*hub))?;
 
     let large_ms_per_mib = measure_large_event(client, large_attributes).await?;
     let mut added_per_s = Vec::new();
@@ -122,7 +122,7 @@ async fn measure_large_event_and_submissions(
 
 /// Blocks until a hub holds `count` objects.
 fn wait_for_objects(network: &Network<'_>, hub: usize, count: usize) -> Result<()> {
-    let has_all = || Ok((network.hub(hub).status()?.objects >= count as u64).then_some(()));
+    let has_all = || Ok((network.hub(hub).fetch_status()?.objects >= count as u64).then_some(()));
     #[allow(clippy::disallowed_methods, reason = "the only call in this program")]
     tokio::task::block_in_place(|| poll_until_some("every event", ARRIVAL_DEADLINE, has_all))
 }
@@ -169,7 +169,7 @@ async fn measure_large_event(client: &Client, attributes: usize) -> Result<f64> 
     let document = build_event("large", attributes).to_string();
     let length = document.len();
     let began = Instant::now();
-    client.push(document).await?;
+    client.push_event(document).await?;
     Ok(ms_per_mib(began.elapsed().as_secs_f64(), length))
 }
 
@@ -212,7 +212,7 @@ async fn measure_slowest_refusal(client: &Client) -> Result<f64> {
     for document in hostile::build_malformed_documents() {
         let length = document.len();
         let began = Instant::now();
-        let answer = client.request(Method::POST, "events/add").body(document).send().await?;
+        let answer = client.build_authenticated_request(Method::POST, "events/add").body(document).send().await?;
         ensure!(answer.status() == StatusCode::BAD_REQUEST, "a hostile document: {}", answer.status());
         slowest = slowest.max(ms_per_mib(began.elapsed().as_secs_f64(), length));
     }

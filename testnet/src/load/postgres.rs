@@ -62,7 +62,7 @@ fn measure_backend_then_stop(
     // A restarted hub cannot sign until a peer has confirmed its log.
     network.start_stopped_hub(AWAY)?;
     network.wait_until_connected()?;
-    network.stop(AWAY)?;
+    network.stop_hub(AWAY)?;
 
     let title = format!("Publish {} objects in bulk ({name})", options.bulk);
     let spent = story.run_step(&title, || throughput::time_bulk_publish(runtime, network, PUBLISHER, options.bulk))?;

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::{events, percentile};
+use super::{events, compute_percentile_ms};
 use crate::figures;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -126,7 +126,7 @@ pub(super) fn time_searches_at_each_size(
             network.start_stopped_hub(peer)?;
             network.wait_until_connected()?;
         }
-        network.stop(peer)?;
+        network.stop_hub(peer)?;
 
         // Publish only the events that are still missing.
         story.run_step(&format!("Publish events until the hub holds {size}"), || {
@@ -145,7 +145,7 @@ pub(super) fn time_searches_at_each_size(
 async fn publish_events(network: &Network<'_>, hub: usize, numbers: Range<usize>, attributes: usize) -> Result<()> {
     let stride = (numbers.len() / TAGGED).max(1);
     let event = |n: usize| events::build_event(n, attributes, n.is_multiple_of(stride).then_some(RARE_TAG));
-    events::publish(network.hub(hub).site, numbers, event).await
+    events::publish_in_batches(network.hub(hub).site, numbers, event).await
 }
 
 fn time_restart_and_searches(
@@ -156,7 +156,7 @@ fn time_restart_and_searches(
     held: usize,
 ) -> Result<SearchBenchResults> {
     let signalled = Instant::now();
-    network.stop(hub)?;
+    network.stop_hub(hub)?;
     let stop_s = signalled.elapsed().as_secs_f64();
 
     let began = Instant::now();
@@ -166,8 +166,8 @@ fn time_restart_and_searches(
 
     let searches = SEARCHES.iter().map(|search| runtime.block_on(time_search(client, search, held)));
     let searches = searches.collect::<Result<_>>()?;
-    let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
-    let code_mib = network.pid(hub).and_then(figures::code_mib).context("cannot read the hub's memory")?;
+    let peak_mib = network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory")?;
+    let code_mib = network.pid(hub).and_then(figures::read_file_mapped_mib).context("cannot read the hub's memory")?;
     Ok(SearchBenchResults { events: held, searches, start_s, stop_s, peak_mib, code_mib })
 }
 
@@ -185,7 +185,7 @@ async fn time_search(client: &Client, search: &SearchBenchCase, held: usize) -> 
         ensure!(found == Some(search.results), "{}: {found:?} results, not {}", search.name, search.results);
     }
     let first_ms = samples[0].as_secs_f64() * 1e3;
-    Ok(Timing { name: search.name, median_ms: percentile(&mut samples, 50)?, first_ms })
+    Ok(Timing { name: search.name, median_ms: compute_percentile_ms(&mut samples, 50)?, first_ms })
 }
 
 /// Asks for `count` values of which `known` are held, spread over all events and different in each round.

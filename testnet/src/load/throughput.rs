@@ -40,7 +40,7 @@ pub(crate) fn measure_publish_and_catch_up(
     away: usize,
     count: usize,
 ) -> Result<Throughput> {
-    network.stop(away)?;
+    network.stop_hub(away)?;
     let publish_time = time_bulk_publish(runtime, network, publisher, count)?;
     network.start_stopped_hub(away)?;
 
@@ -48,14 +48,14 @@ pub(crate) fn measure_publish_and_catch_up(
         objects: count,
         published_per_s: count as f64 / publish_time.as_secs_f64(),
         received_per_s: measure_catch_up(network.hub(away).site, count)?,
-        resident_mib: network.pid(away).and_then(figures::resident_mib).unwrap_or(0),
+        resident_mib: network.pid(away).and_then(figures::read_resident_mib).unwrap_or(0),
     })
 }
 
 /// Waits until a hub has received `count` objects, and returns the objects per second.
 fn measure_catch_up(site: &HubSite, count: usize) -> Result<f64> {
     // Start timing at the first object, to exclude start-up and connection time.
-    let received = || figures::objects_received(site);
+    let received = || figures::read_received_object_count(site);
     let (first_count, began) = poll_until_some("the first objects", DEADLINE, || match received()? {
         Some(objects) if objects > 0 => Ok(Some((objects, Instant::now()))),
         _ => Ok(None),

@@ -62,18 +62,18 @@ pub(super) fn measure_delivery_rate_and_cost(
 ) -> Result<DeliveryBenchResults> {
     // The baseline is a plain message broker that passes on the same events.
     let messages: Vec<String> = (0..count).map(|n| events::build_event(n, KILOBYTE_ATTRIBUTES, None)).collect();
-    let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
+    let mosquitto_per_s = mosquitto::measure_broker_throughput(directory, &messages)?;
 
     // Each cost is the difference between a reading before the delivery and one after it.
     let pair = [publisher, recipient];
     let (disk_before, envelopes_before) = restart_and_measure_disk_usage(network, pair)?;
     let counters_before = read_counters(network, pair)?;
-    let cpu_before = cpu_seconds(network, pair)?;
+    let cpu_before = read_cpu_seconds_of_pair(network, pair)?;
 
     let stored_per_s = measure_delivery_rate(runtime, network, publisher, &messages)?;
 
     let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
-    let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
+    let cpu_us = per_event(cpu_before, read_cpu_seconds_of_pair(network, pair)?).map(|seconds| seconds * 1e6);
     let counters_after = read_counters(network, pair)?;
 
     // The counters come in the order of `COUNTERS`.
@@ -113,10 +113,10 @@ fn measure_delivery_rate(
 ) -> Result<f64> {
     let count = messages.len();
     let began = Instant::now();
-    runtime.block_on(events::publish(network.hub(publisher).site, 0..count, |n| messages[n].clone()))?;
+    runtime.block_on(events::publish_in_batches(network.hub(publisher).site, 0..count, |n| messages[n].clone()))?;
     for n in network.running_hubs().into_iter().filter(|n| *n != publisher) {
         network.wait_for(n, "every event", DEADLINE, |hub| {
-            Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
+            Ok((figures::read_received_object_count(hub.site)? >= Some(count as u64)).then_some(()))
         })?;
     }
     Ok(count as f64 / began.elapsed().as_secs_f64())
@@ -138,8 +138,8 @@ fn read_counters(network: &Network<'_>, hubs: [usize; 2]) -> Result<[[f64; 2]; 4
     Ok(values)
 }
 
-fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
-    let of = |n| network.pid(n).and_then(figures::cpu_seconds).context("cannot read a hub's processor time");
+fn read_cpu_seconds_of_pair(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
+    let of = |n| network.pid(n).and_then(figures::read_cpu_seconds).context("cannot read a hub's processor time");
     Ok([of(hubs[0])?, of(hubs[1])?])
 }
 
@@ -149,13 +149,13 @@ fn restart_and_measure_disk_usage(network: &mut Network<'_>, hubs: [usize; 2]) -
     let mut sizes = [0.0; 2];
     let mut envelopes = [0.0; 2];
     for (side, n) in hubs.into_iter().enumerate() {
-        network.stop(n)?;
+        network.stop_hub(n)?;
         network.start_stopped_hub(n)?;
         let site = network.hub(n).site;
         envelopes[side] =
             poll_until_some("the metrics", DEADLINE, || figures::read_metric(site, ENVELOPE_BYTES).map(Some))?;
-        network.stop(n)?;
-        sizes[side] = disk::size(&site.data_directory())? as f64;
+        network.stop_hub(n)?;
+        sizes[side] = disk::measure_directory_bytes(&site.data_directory())? as f64;
         network.start_stopped_hub(n)?;
     }
     network.wait_until_connected()?;

@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::percentile;
+use super::compute_percentile_ms;
 use crate::control::{ControlConnection, HubErrorResponse};
 use crate::fixture;
 use crate::network::Network;
@@ -28,7 +28,7 @@ pub(crate) struct WithdrawalBenchResults {
 }
 
 /// Publishes and withdraws `count` objects at the first hub, and times how long each takes to reach all others.
-pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<WithdrawalBenchResults> {
+pub(super) async fn measure_publish_and_withdrawal_latency(network: &Network<'_>, count: usize) -> Result<WithdrawalBenchResults> {
     let mut others = try_join_all(network.hubs().skip(1).map(|hub| ControlConnection::connect(hub.site))).await?;
     let mut owner = ControlConnection::connect(network.hub(0).site).await?;
 
@@ -42,10 +42,10 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
 
     Ok(WithdrawalBenchResults {
         samples: count,
-        hidden_p50_ms: percentile(&mut hidden, 50)?,
-        hidden_p99_ms: percentile(&mut hidden, 99)?,
-        stored_p50_ms: percentile(&mut stored, 50)?,
-        stored_p99_ms: percentile(&mut stored, 99)?,
+        hidden_p50_ms: compute_percentile_ms(&mut hidden, 50)?,
+        hidden_p99_ms: compute_percentile_ms(&mut hidden, 99)?,
+        stored_p50_ms: compute_percentile_ms(&mut stored, 50)?,
+        stored_p99_ms: compute_percentile_ms(&mut stored, 99)?,
     })
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct WordIndexBenchResults {
 }
 
 /// Publishes `count` events of each kind.
-pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndexBenchResults> {
+pub(super) async fn measure_word_index_cost(site: &HubSite, count: usize) -> Result<WordIndexBenchResults> {
     let each = count.div_ceil(TURNS);
     let mut times = [Duration::ZERO; 2];
     for turn in 0..2 * TURNS {
@@ -27,7 +27,7 @@ pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndexBen
         let has_words = matches!(turn % 4, 0 | 3);
         let first = turn * each;
         let began = Instant::now();
-        events::publish(site, first..first + each, |n| build_event(n, has_words)).await?;
+        events::publish_in_batches(site, first..first + each, |n| build_event(n, has_words)).await?;
         times[usize::from(has_words)] += began.elapsed();
     }
     let [without_words_per_s, with_words_per_s] = times.map(|time| (each * TURNS) as f64 / time.as_secs_f64());
@@ -36,7 +36,7 @@ pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndexBen
 
 fn build_event(number: usize, has_words: bool) -> String {
     let written = |text: &str| if has_words { text.to_owned() } else { "-".repeat(text.len()) };
-    let title = written(&events::title(number));
+    let title = written(&events::format_event_title(number));
     let comment = written("landing page");
     events::build_event_with_texts(number, KILOBYTE_ATTRIBUTES, &title, &comment, &[])
 }

@@ -43,7 +43,7 @@ impl Client {
     pub(crate) fn create_account_in(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<Self> {
         let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
         arguments.extend(options.split_whitespace());
-        let added: NewAccountOutput = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
+        let added: NewAccountOutput = serde_json::from_slice(&hub.run_cli(&arguments, &[0])?.stdout)?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(hub.site.api_certificate_path())?)?;
         let provider = rustls::crypto::aws_lc_rs::default_provider();
@@ -54,7 +54,7 @@ impl Client {
     }
 
     /// The same account on new connections.
-    pub(crate) fn reconnect(&self) -> Result<Self> {
+    pub(crate) fn clone_with_new_connections(&self) -> Result<Self> {
         let http = Http::builder().use_preconfigured_tls(self.tls.clone()).no_proxy().build()?;
         Ok(Self { http, ..self.with_key(self.key.clone()) })
     }
@@ -64,20 +64,20 @@ impl Client {
         Self { url: self.url.clone(), key, http: self.http.clone(), tls: self.tls.clone() }
     }
 
-    pub(crate) fn request(&self, method: Method, target: &str) -> RequestBuilder {
+    pub(crate) fn build_authenticated_request(&self, method: Method, target: &str) -> RequestBuilder {
         let request = self.http.request(method, format!("{}/{target}", self.url));
         request.header("Authorization", &self.key).header("Content-Type", "application/json")
     }
 
     pub(crate) async fn get(&self, target: &str) -> Result<Vec<u8>> {
-        send_expecting_success(target, self.request(Method::GET, target)).await
+        send_expecting_success(target, self.build_authenticated_request(Method::GET, target)).await
     }
 
     pub(crate) async fn post(&self, target: &str, body: String) -> Result<Vec<u8>> {
-        send_expecting_success(target, self.request(Method::POST, target).body(body)).await
+        send_expecting_success(target, self.build_authenticated_request(Method::POST, target).body(body)).await
     }
 
-    pub(crate) async fn push(&self, event: String) -> Result<Vec<u8>> {
+    pub(crate) async fn push_event(&self, event: String) -> Result<Vec<u8>> {
         self.post("events/add/metadata:1", event).await
     }
 
@@ -87,7 +87,7 @@ impl Client {
         let began = Instant::now();
         loop {
             // No sleep is needed: the hub waits briefly before it returns 404.
-            let answer = self.request(Method::GET, &target).send().await?;
+            let answer = self.build_authenticated_request(Method::GET, &target).send().await?;
             if answer.status() != StatusCode::NOT_FOUND {
                 return Ok(answer.error_for_status()?.bytes().await?.into());
             }

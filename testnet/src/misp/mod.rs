@@ -55,12 +55,12 @@ impl MockMispServers {
     }
 
     /// Lets a server push its events to a hub, once.
-    pub(crate) fn push(&self, from: &MockMispServer, to: &client::Client) -> Result<()> {
-        self.runtime.block_on(neighbour::push(from, &neighbour::MispSyncPeer::from_hub_client(to)))
+    pub(crate) fn push_events_to_hub(&self, from: &MockMispServer, to: &client::Client) -> Result<()> {
+        self.runtime.block_on(neighbour::push_wanted_events(from, &neighbour::MispSyncPeer::from_hub_client(to)))
     }
 
     /// Lets a server pull from a hub, once.
-    pub(crate) fn pull(&self, into: &MockMispServer, from: &client::Client) -> Result<()> {
+    pub(crate) fn pull_from_hub(&self, into: &MockMispServer, from: &client::Client) -> Result<()> {
         self.runtime.block_on(neighbour::pull_events_and_sightings(
             into,
             &neighbour::MispSyncPeer::from_hub_client(from),
@@ -102,7 +102,7 @@ impl MockMispServer {
         // The listener registers with the runtime that it is made in.
         let _inside = runtime.enter();
         let server = axum_server::from_tcp_rustls(socket, RustlsConfig::from_config(tls.into()))?;
-        let routes = routes::routes(self).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        let routes = routes::build_router(self).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         runtime.spawn(server.serve(routes.into_make_service()));
         Ok(())
     }
@@ -119,7 +119,7 @@ impl MockMispServer {
 
     /// An analyst saves and publishes an event.
     pub(crate) fn publish(&self, event: Value) -> Result<()> {
-        self.lock_store().save_own(event).context("invalid event")
+        self.lock_store().save_own_event(event).context("invalid event")
     }
 
     /// A sensor of the organisation sees an attribute of an event.
@@ -136,12 +136,12 @@ impl MockMispServer {
         self.lock_store().get(uuid).cloned()
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub(crate) fn event_count(&self) -> usize {
         self.lock_store().events().count()
     }
 
     /// How often somebody called, by caller and call.
-    pub(crate) fn calls(&self) -> BTreeMap<(&'static str, String), usize> {
+    pub(crate) fn call_counts(&self) -> BTreeMap<(&'static str, String), usize> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

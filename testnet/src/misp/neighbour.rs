@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cresset_test_support::misp::{self, saved_at};
+use cresset_test_support::misp::{self, parse_saved_timestamp};
 use reqwest::{Client, Method, Response, StatusCode};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
@@ -40,7 +40,7 @@ impl MispSyncPeer {
         Self { url: client.url.clone(), key: client.key.clone(), http: client.http.clone(), is_hub: true }
     }
 
-    async fn call(&self, method: Method, path: &str, etag: &str, body: Option<Value>) -> Result<Response> {
+    async fn send_request(&self, method: Method, path: &str, etag: &str, body: Option<Value>) -> Result<Response> {
         let request = self.http.request(method, format!("{}/{path}", self.url));
         let request =
             request.header("Authorization", &self.key).header("If-None-Match", etag).header("User-Agent", "MISP 2.5.1");
@@ -57,7 +57,7 @@ pub(super) async fn run_sync_loop(own: Arc<MockMispServer>, remote: MispSyncPeer
         rounds.tick().await;
         // A server that is not there yet is asked again in the next round.
         if pull_events_and_sightings(&own, &remote, &mut etag).await.is_ok() {
-            let _ = push(&own, &remote).await;
+            let _ = push_wanted_events(&own, &remote).await;
         }
     }
 }
@@ -68,7 +68,7 @@ pub(super) async fn pull_events_and_sightings(
     remote: &MispSyncPeer,
     etag: &mut String,
 ) -> Result<()> {
-    let answer = remote.call(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
+    let answer = remote.send_request(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
     if answer.status() == StatusCode::NOT_MODIFIED {
         return Ok(());
     }
@@ -76,7 +76,7 @@ pub(super) async fn pull_events_and_sightings(
     let new_etag = answer.headers().get("ETag").and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
     for line in answer.json::<Vec<Value>>().await? {
         let uuid = line["uuid"].as_str().unwrap_or_default();
-        if own.lock_store().accepts_version(uuid, saved_at(&line)) {
+        if own.lock_store().accepts_version(uuid, parse_saved_timestamp(&line)) {
             pull_event(own, remote, uuid).await?;
         }
         if line["sighting_timestamp"] != "0" && own.event(uuid).is_some() {
@@ -90,20 +90,20 @@ pub(super) async fn pull_events_and_sightings(
 
 async fn pull_event(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
     let path = format!("events/view/{uuid}/{PULLED}");
-    let mut document: Value = remote.call(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
+    let mut document: Value = remote.send_request(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
 
     let event = document["Event"].take();
     let visible = if remote.is_hub { Some(event) } else { remove_private_elements(event) };
     if let Some(event) = visible.and_then(misp::prepare_pulled_event) {
         // MISP logs the reason, and goes on.
-        let _ = own.lock_store().save_foreign(event);
+        let _ = own.lock_store().save_foreign_event(event);
     }
     Ok(())
 }
 
 async fn pull_sightings(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
     let query = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [uuid] });
-    let response = remote.call(Method::POST, "sightings/restSearch/event", "", Some(query)).await?;
+    let response = remote.send_request(Method::POST, "sightings/restSearch/event", "", Some(query)).await?;
     let mut document: Value = response.json().await?;
 
     if let Some(lines) = document["response"].as_array_mut() {
@@ -114,11 +114,11 @@ async fn pull_sightings(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str)
     Ok(())
 }
 
-pub(super) async fn push(own: &MockMispServer, remote: &MispSyncPeer) -> Result<()> {
+pub(super) async fn push_wanted_events(own: &MockMispServer, remote: &MispSyncPeer) -> Result<()> {
     let events: Vec<Value> = own.lock_store().events().cloned().filter_map(misp::prepare_event_for_push).collect();
     let offer = |event: &Value| json!({ "Event": { "uuid": event["uuid"], "timestamp": event["timestamp"] } });
     let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
-    let wanted = remote.call(Method::POST, "events/filterEventIdsForPush", "", Some(offers)).await?;
+    let wanted = remote.send_request(Method::POST, "events/filterEventIdsForPush", "", Some(offers)).await?;
     let wanted: Vec<Value> = wanted.json().await?;
 
     for mut event in events.into_iter().filter(|event| wanted.contains(&event["uuid"])) {
@@ -126,16 +126,16 @@ pub(super) async fn push(own: &MockMispServer, remote: &MispSyncPeer) -> Result<
             event["EventReport"] = json!([]);
         }
         let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
-        let has = remote.call(Method::HEAD, &format!("events/view/{uuid}"), "", None).await?.status().is_success();
+        let has = remote.send_request(Method::HEAD, &format!("events/view/{uuid}"), "", None).await?.status().is_success();
         let path = if has { format!("events/edit/{uuid}/metadata:1") } else { "events/add/metadata:1".to_owned() };
-        let answer = remote.call(Method::POST, &path, "", Some(json!({ "Event": event }))).await?;
+        let answer = remote.send_request(Method::POST, &path, "", Some(json!({ "Event": event }))).await?;
         ensure!(answer.status() != StatusCode::BAD_REQUEST, "the neighbour cannot read an event");
     }
     Ok(())
 }
 
 async fn supports_reports(remote: &MispSyncPeer) -> Result<bool> {
-    let answer = remote.call(Method::GET, "eventReports/add", "", None).await?;
+    let answer = remote.send_request(Method::GET, "eventReports/add", "", None).await?;
     Ok(answer.status().is_success() && answer.json::<Value>().await?["description"].is_string())
 }
 

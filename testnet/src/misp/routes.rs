@@ -10,7 +10,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_test_support::misp::saved_at;
+use cresset_test_support::misp::parse_saved_timestamp;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -20,7 +20,7 @@ use crate::fixture::uuid_of;
 /// Builds the HTTP API of a mock MISP server, which tests use in place of the real threat-sharing platform. It has
 /// only the routes that a hub or a neighbouring server calls to synchronise. Every request passes the check of the
 /// API key.
-pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
+pub(super) fn build_router(misp: Arc<MockMispServer>) -> Router {
     Router::new()
         // What a client asks about the server and its own account.
         .route("/servers/getVersion", get(handle_version))
@@ -104,7 +104,7 @@ async fn handle_event_index(State(misp): State<Arc<MockMispServer>>, headers: He
         // Real servers send a timestamp. A count works too, since it only has to change with each sighting.
         let sighted = shelf.sightings(event["uuid"].as_str().unwrap_or_default()).count();
         json!({
-            "id": "1", "timestamp": saved_at(event).to_string(), "sighting_timestamp": sighted.to_string(), "published": true,
+            "id": "1", "timestamp": parse_saved_timestamp(event).to_string(), "sighting_timestamp": sighted.to_string(), "published": true,
             "uuid": event["uuid"], "orgc_uuid": event["Orgc"]["uuid"],
         })
     };
@@ -133,7 +133,7 @@ async fn handle_filter_events(
     Json(offers): Json<Vec<Value>>,
 ) -> Json<Vec<Value>> {
     let shelf = misp.lock_store();
-    let is_wanted = |event: &Value| shelf.accepts_version(event["uuid"].as_str().unwrap_or_default(), saved_at(event));
+    let is_wanted = |event: &Value| shelf.accepts_version(event["uuid"].as_str().unwrap_or_default(), parse_saved_timestamp(event));
     Json(
         offers
             .into_iter()
@@ -166,7 +166,7 @@ async fn handle_edit_event(
 }
 
 async fn handle_delete_event(State(misp): State<Arc<MockMispServer>>, Path(event): Path<String>) -> Response {
-    match misp.lock_store().delete_foreign(&event) {
+    match misp.lock_store().delete_foreign_event(&event) {
         true => Json(json!({ "saved": true, "success": true, "message": "Event deleted." })).into_response(),
         false => error_response(StatusCode::FORBIDDEN, "You do not have permission to do that."),
     }
@@ -210,7 +210,7 @@ fn save_event(misp: &MockMispServer, event: Value) -> Response {
     }
     let metadata =
         json!({ "Event": { "uuid": event["uuid"], "info": event["info"], "timestamp": event["timestamp"] } });
-    match misp.lock_store().save_foreign(event) {
+    match misp.lock_store().save_foreign_event(event) {
         Ok(()) => Json(metadata).into_response(),
         Err(errors) => (StatusCode::FORBIDDEN, Json(json!({ "message": "Could not save Event", "errors": errors })))
             .into_response(),

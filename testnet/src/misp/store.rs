@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_test_support::misp::{self, Role, saved_at};
+use cresset_test_support::misp::{self, Role, parse_saved_timestamp};
 use serde_json::{Value, json};
 
 use crate::fixture::uuid_of;
@@ -34,7 +34,7 @@ impl MockMispStore {
     }
 
     /// Saves an event of the own organisation.
-    pub(super) fn save_own(&mut self, mut document: Value) -> Option<()> {
+    pub(super) fn save_own_event(&mut self, mut document: Value) -> Option<()> {
         let mut event = document.get_mut("Event")?.take();
         event["Orgc"] = self.organisation.clone();
         event["published"] = json!(true);
@@ -43,25 +43,25 @@ impl MockMispStore {
     }
 
     /// Saves an event received from another server.
-    pub(super) fn save_foreign(&mut self, mut event: Value) -> Result<(), &'static str> {
+    pub(super) fn save_foreign_event(&mut self, mut event: Value) -> Result<(), &'static str> {
         let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
         event["locked"] = json!(true);
         event["Orgc"]["local"] = json!(event["Orgc"]["uuid"] == self.organisation["uuid"]);
         let event = match self.events.get(&uuid).cloned() {
-            Some(known) if !may_replace(&known, saved_at(&event)) => {
+            Some(known) if !may_replace(&known, parse_saved_timestamp(&event)) => {
                 return Err("It is not newer, or was created here.");
             }
             Some(mut known) => {
                 misp::apply_edit(&mut known, &event, Role::Sync);
                 known
             }
-            None => misp::add_event(event, Role::Sync)?,
+            None => misp::validate_and_sanitise_event(event, Role::Sync)?,
         };
         self.store_under_own_organisation(event).ok_or("It has no UUID.")
     }
 
     /// Deletes an event that came from a server.
-    pub(super) fn delete_foreign(&mut self, uuid: &str) -> bool {
+    pub(super) fn delete_foreign_event(&mut self, uuid: &str) -> bool {
         let is_foreign = self.events.get(uuid).is_some_and(|event| event["locked"] == json!(true));
         is_foreign && self.events.remove(uuid).is_some()
     }
@@ -106,7 +106,7 @@ impl MockMispStore {
 
 /// Synchronisation may replace only a locked (received) event, and only with a newer version.
 fn may_replace(known: &Value, version: u64) -> bool {
-    known["locked"] == json!(true) && saved_at(known) < version
+    known["locked"] == json!(true) && parse_saved_timestamp(known) < version
 }
 
 #[cfg(test)]
@@ -129,7 +129,7 @@ mod tests {
         next["Tag"] = json!([{ "name": "x", "deleted": true }, { "name": "y" }]);
         let invalid = json!({ "uuid": "0b1c2d3e-0000-8000-8000-000000000001" });
         next["Attribute"] = json!([element("1", 5, "z"), element("2", 6, "z"), invalid]);
-        [first, next].into_iter().for_each(|version| shelf.save_foreign(version).unwrap());
+        [first, next].into_iter().for_each(|version| shelf.save_foreign_event(version).unwrap());
         let held = shelf.get(&uuid_of("u")).unwrap();
         assert_eq!(held["Tag"], json!([{ "name": "y" }]));
         assert_eq!(held["Attribute"], json!([element("1", 5, "a"), element("2", 6, "z"), element("3", 5, "c")]));
@@ -139,11 +139,11 @@ mod tests {
     fn servers_change_only_what_came_from_servers() {
         let mut shelf = MockMispStore::new("AT");
         let uuid = uuid_of("u");
-        assert_eq!(["5", "5", "6"].map(|time| shelf.save_foreign(event(time)).is_ok()), [true, false, true]);
+        assert_eq!(["5", "5", "6"].map(|time| shelf.save_foreign_event(event(time)).is_ok()), [true, false, true]);
         assert!(
             shelf.accepts_version(&uuid, 7) && !shelf.accepts_version(&uuid, 6) && shelf.accepts_version("other", 1)
         );
-        shelf.save_own(json!({ "Event": event("7") })).unwrap();
-        assert!(shelf.save_foreign(event("8")).is_err() && !shelf.accepts_version(&uuid, 9));
+        shelf.save_own_event(json!({ "Event": event("7") })).unwrap();
+        assert!(shelf.save_foreign_event(event("8")).is_err() && !shelf.accepts_version(&uuid, 9));
     }
 }

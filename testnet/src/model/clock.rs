@@ -30,7 +30,7 @@ pub(super) struct TestClock {
 impl TestClock {
     pub(super) fn start(directory: &Path) -> Result<Self> {
         let shifted = ShiftedClock::create_skippable(directory)?;
-        shifted.set_ahead(START_DAY)?;
+        shifted.set_offset_days(START_DAY)?;
 
         let (listeners, new_listeners) = mpsc::channel();
         let stop = Arc::new(AtomicBool::new(false));

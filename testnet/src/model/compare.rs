@@ -54,18 +54,18 @@ pub(super) fn find_output_differences(
         }
     }
 
-    let faults = map_concurrently(READERS, &views, |view| compare_view(hubs, model, uuids, *view));
+    let faults = map_concurrently(READERS, &views, |view| compare_view_with_model(hubs, model, uuids, *view));
     Ok(faults.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
 
-fn compare_view(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, view: View) -> Result<Vec<Fault>> {
+fn compare_view_with_model(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, view: View) -> Result<Vec<Fault>> {
     let shown = view.read_markers(hubs, model, uuids)?;
     let place = format!("{} for {} at {}", to_word(&view.output), to_word(&view.account), to_word(&view.member));
 
     let mut faults = Vec::new();
     for state in model.objects.values() {
         for (marker, content) in state.markers() {
-            let expected = view.reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
+            let expected = view.to_model_reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
             let (kind, verb) = match (expected, shown.contains(&marker)) {
                 (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
                 (Some(Visibility::Must), false) if view.output.must_show_all(content) => (FaultKind::Loss, "lacks"),
@@ -78,8 +78,8 @@ fn compare_view(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, vi
 }
 
 /// Each holder of a withdrawn object must have confirmed that it does not serve it. The outputs show whether that is true.
-pub(super) fn check_receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<Vec<Fault>> {
-    let register = hubs.control_get(Member::At, "/v1/withdrawals?limit=10000")?;
+pub(super) fn find_receipt_faults(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<Vec<Fault>> {
+    let register = hubs.get_from_control_socket(Member::At, "/v1/withdrawals?limit=10000")?;
 
     let mut faults = Vec::new();
     for (&object, state) in model.objects.iter().filter(|(_, state)| state.is_withdrawn) {
@@ -105,15 +105,15 @@ fn find_receipt_state(withdrawal: &serde_json::Value, member: Member) -> Option<
 }
 
 /// Replays the bundles of all hubs. `worst` is the highest acceptable exit code of the auditor's program.
-pub(super) fn check_audit(hubs: &Hubs<'_>, worst: i32) -> Result<()> {
+pub(super) fn export_and_audit_bundles(hubs: &Hubs<'_>, worst: i32) -> Result<()> {
     let mut bundles = Vec::new();
     for hub in hubs.network.running_hubs().into_iter().map(|n| hubs.network.hub(n)) {
         let bundle = hub.site.directory.join("bundle");
-        hub.export(&bundle)?;
+        hub.export_bundle(&bundle)?;
         bundles.push(bundle);
     }
 
-    let replay = audit::replay(hubs.officers.programs, &bundles, hubs.officers.consortium, None)?;
+    let replay = audit::run_audit_replay(hubs.officers.programs, &bundles, hubs.officers.consortium, None)?;
     ensure!(replay.code <= worst, "the audit is {}:{}", replay.verdict, replay.format_findings());
     Ok(())
 }

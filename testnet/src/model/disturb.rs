@@ -29,8 +29,8 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
 
     match disturbance {
         // Outages.
-        StopOrigin | StopRecipient => hubs.network.stop(member as usize),
-        CrashOrigin | CrashRecipient => hubs.network.kill(member as usize),
+        StopOrigin | StopRecipient => hubs.network.stop_hub(member as usize),
+        CrashOrigin | CrashRecipient => hubs.network.kill_hub(member as usize),
         RestoreOrigin | RestoreRecipient | RestoreOriginEarly => {
             // Hubs back up private log records at their peers once in each ten-minute slot. Begin a new slot, so that
             // chance does not decide which records are covered.
@@ -51,7 +51,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
             // The first officer signs a suspension, which is then given to the hubs.
             let suspension = hub.site.directory.join("suspension");
             hubs.officers.suspend(0, hub.site, &suspension)?;
-            import_everywhere(hubs, &suspension)
+            import_roster_at_running_hubs(hubs, &suspension)
         }
         RotateOrigin | RotateRecipient => rotate_keys(hubs, member),
         LateMember => admit_with_history(hubs, member),
@@ -84,7 +84,7 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
 
         BlockOrigin => drop(hubs.run_command(Member::Lu, "peer unblock AT --reason exercise")?),
         BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
-        SuspendOrigin | SuspendRecipient => reinstate(hubs, member)?,
+        SuspendOrigin | SuspendRecipient => reinstate_member(hubs, member)?,
 
         // These were complete when they began.
         RotateOrigin | RotateRecipient | LateMember | DaysPass => {}
@@ -101,36 +101,36 @@ fn advance_clock_to_slot_end(hubs: &Hubs<'_>) -> Result<()> {
 
 fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
     let request = json!({ "name": "national", "policies": rules, "reason": "exercise" });
-    hubs.control_post(Member::Lu, "/v1/policy", request).map(drop)
+    hubs.post_to_control_socket(Member::Lu, "/v1/policy", request).map(drop)
 }
 
 /// Rolls back the national policy, and applies `decision` to every case in the review queue.
 fn revert_policy_and_decide_cases(hubs: &Hubs<'_>, member: Member, decision: &str) -> Result<()> {
     hubs.run_command(member, "policy rollback --reason exercise")?;
-    for case in array_items(&hubs.control_get(member, "/v1/review")?["cases"]) {
+    for case in array_items(&hubs.get_from_control_socket(member, "/v1/review")?["cases"]) {
         let request = json!({ "order": decision, "id": case["id"], "reason": "exercise" });
-        hubs.control_post(member, "/v1/review", request)?;
+        hubs.post_to_control_socket(member, "/v1/review", request)?;
     }
     Ok(())
 }
 
-fn reinstate(hubs: &Hubs<'_>, member: Member) -> Result<()> {
+fn reinstate_member(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let directory = &hubs.hub(member).site.directory;
     let suspension = directory.join("suspension");
     let reinstatement = directory.join("reinstatement");
     hubs.officers.reinstate(0, &suspension, &reinstatement)?;
-    import_everywhere(hubs, &reinstatement)?;
+    import_roster_at_running_hubs(hubs, &reinstatement)?;
 
     // A later suspension uses the same names.
     std::fs::remove_file(suspension)?;
     Ok(std::fs::remove_file(reinstatement)?)
 }
 
-fn import_everywhere(hubs: &Hubs<'_>, file: &Path) -> Result<()> {
+fn import_roster_at_running_hubs(hubs: &Hubs<'_>, file: &Path) -> Result<()> {
     hubs.network.running_hubs().into_iter().try_for_each(|n| hubs.network.hub(n).import_roster(file))
 }
 
-fn supplement_file(hubs: &Hubs<'_>, member: Member, roster_version: u64) -> PathBuf {
+fn build_supplement_path(hubs: &Hubs<'_>, member: Member, roster_version: u64) -> PathBuf {
     hubs.hub(member).site.directory.join(format!("supplement-{roster_version}"))
 }
 
@@ -141,7 +141,7 @@ fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
 
     let request = hub.site.directory.join(format!("renewal-{}", officers.version));
     hub.request_key_renewal("log,encryption", &request)?;
-    std::fs::rename(hub.site.directory.join("recovery.supplement"), supplement_file(hubs, member, officers.version))?;
+    std::fs::rename(hub.site.directory.join("recovery.supplement"), build_supplement_path(hubs, member, officers.version))?;
 
     let roster = founding::add_renewed_keys(
         officers.programs,
@@ -151,7 +151,7 @@ fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
         &request,
         "20s",
     )?;
-    import_everywhere(hubs, &roster)
+    import_roster_at_running_hubs(hubs, &roster)
 }
 
 fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
@@ -161,14 +161,14 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
 
     let options = ["--history-from=2020-01-01"];
     let roster = founding::admit_hub(&office, hubs.hub(member).site, officers.consortium, officers.version, &options)?;
-    import_everywhere(hubs, &roster)?;
+    import_roster_at_running_hubs(hubs, &roster)?;
     hubs.start_hub_with_accounts(member)
 }
 
 /// Destroys a hub's data, and brings it back by the steps of "The disk is lost" in the recovery guide.
 fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
-    hubs.network.kill(member as usize)?;
+    hubs.network.kill_hub(member as usize)?;
     std::fs::remove_dir_all(hub.site.data_directory())?;
     // On PostgreSQL, another schema is an empty database.
     let config = std::fs::read_to_string(hub.site.config_file())?;
@@ -188,7 +188,7 @@ fn recover_from_peers(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let mut recover = hub.command(&["recover", "--recovery-key"]);
     recover.arg(hub.site.directory.join("recovery.key"));
     for version in 0..=hubs.officers.version {
-        let supplement = supplement_file(hubs, member, version);
+        let supplement = build_supplement_path(hubs, member, version);
         if supplement.exists() {
             recover.arg("--supplement").arg(supplement);
         }

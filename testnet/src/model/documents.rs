@@ -44,7 +44,7 @@ pub(super) fn format_rfc_3339(time: i64) -> Result<String> {
 }
 
 /// The tags of an event besides its TLP.
-pub(super) fn handling_tags(version: &Version) -> Result<Vec<String>> {
+pub(super) fn build_handling_tags(version: &Version) -> Result<Vec<String>> {
     let mut tags = vec!["PAP:GREEN".to_owned()];
     if let Some(end) = version.embargo_until {
         tags.push(format!("cresset:not-before=\"{}\"", Timestamp::from_second(end)?));
@@ -77,7 +77,7 @@ fn build_misp_event(object: Object, version: &Version) -> Result<Value> {
     }
 
     let mut tags = vec![build_tlp_tag(version.label)];
-    tags.extend(handling_tags(version)?.iter().map(|name| json!({ "name": name })));
+    tags.extend(build_handling_tags(version)?.iter().map(|name| json!({ "name": name })));
     Ok(json!({ "Event": {
         "uuid": uuid_of(&format_title(object)), "info": format_title(object), "timestamp": version.time.to_string(),
         "distribution": "3", "published": true, "Tag": tags, "Attribute": attributes, "Object": objects,

@@ -62,7 +62,7 @@ impl Generator {
         };
         let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(needs_own_consortium);
         let parts = [others, erasures].into_iter().filter(|part| !part.is_empty());
-        Ok(parts.map(|part| arrange_around(disturbance, &part.concat())).collect())
+        Ok(parts.map(|part| arrange_actions_around_disturbance(disturbance, &part.concat())).collect())
     }
 
     /// Draws a triple for each change, restriction, order and placement that is possible.
@@ -91,7 +91,7 @@ impl Generator {
                 placed.insert(0, (Phase::Before, object, Action::Publish));
             }
 
-            let steps = arrange_around(disturbance, &placed);
+            let steps = arrange_actions_around_disturbance(disturbance, &placed);
             if filter_possible_steps(&steps) == steps {
                 return Ok(Some(placed));
             }
@@ -112,12 +112,12 @@ impl Generator {
         let mut model = Model::default();
         let mut steps = Vec::new();
         for _ in 0..RANDOM_DISTURBANCES {
-            steps.extend(self.draw_phase(&objects, &mut model)?);
+            steps.extend(self.draw_and_apply_actions(&objects, &mut model)?);
             let disturbance = self.draw(select(disturbances.to_vec()))?;
             steps.extend(self.draw_disturbed_phase(disturbance, &objects, &mut model)?);
         }
 
-        steps.extend(self.draw_phase(&objects, &mut model)?);
+        steps.extend(self.draw_and_apply_actions(&objects, &mut model)?);
         Ok(filter_possible_steps(&steps))
     }
 
@@ -125,7 +125,7 @@ impl Generator {
     fn draw_objects(&mut self, wanted_steps: usize) -> Result<Vec<Object>> {
         let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
         let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
-        let can_be_published = |object: &Object| Model::default().apply(*object, Action::Publish).is_some();
+        let can_be_published = |object: &Object| Model::default().apply_action(*object, Action::Publish).is_some();
         (0..count as u32)
             .map(|number| self.draw(object_strategy(number).prop_filter("impossible", can_be_published)))
             .collect()
@@ -142,7 +142,7 @@ impl Generator {
         model.begin_disturbance(disturbance);
         let mut steps = vec![Step::Begin(disturbance)];
         if disturbance.is_lasting() {
-            steps.extend(self.draw_phase(objects, model)?);
+            steps.extend(self.draw_and_apply_actions(objects, model)?);
         }
         model.end_disturbance();
         steps.push(Step::End);
@@ -150,7 +150,7 @@ impl Generator {
     }
 
     /// Random actions that are possible in the model's state. Some objects wait, so that they are new during a disturbance.
-    fn draw_phase(&mut self, objects: &[Object], model: &mut Model) -> Result<Vec<Step>> {
+    fn draw_and_apply_actions(&mut self, objects: &[Object], model: &mut Model) -> Result<Vec<Step>> {
         let weighted = Action::value_variants().iter().map(|action| (sampling_weight(*action), Just(*action)));
         let any_action = Union::new_weighted(weighted.collect());
 
@@ -177,7 +177,7 @@ impl Generator {
     ) -> Result<Option<Action>> {
         for _ in 0..DRAWS_MAX {
             let action = self.draw(actions)?;
-            if model.apply(object, action).is_some() {
+            if model.apply_action(object, action).is_some() {
                 return Ok(Some(action));
             }
         }
@@ -234,7 +234,7 @@ fn object_strategy(number: u32) -> impl Strategy<Value = Object> {
     )
 }
 
-fn arrange_around(disturbance: Disturbance, actions: &[PlacedAction]) -> Vec<Step> {
+fn arrange_actions_around_disturbance(disturbance: Disturbance, actions: &[PlacedAction]) -> Vec<Step> {
     let of_phase = |wanted: Phase| {
         let in_phase = actions.iter().filter(move |(phase, ..)| *phase == wanted);
         in_phase.map(|(_, object, action)| Step::Act(*object, *action))
@@ -259,7 +259,7 @@ pub(super) fn filter_possible_steps(steps: &[Step]) -> Vec<Step> {
         }
 
         let is_possible = match *step {
-            Step::Act(object, action) => model.apply(object, action).is_some(),
+            Step::Act(object, action) => model.apply_action(object, action).is_some(),
             Step::Begin(disturbance) => model.begin_disturbance(disturbance),
             Step::End => false,
         };

@@ -97,7 +97,7 @@ impl<'a> Hubs<'a> {
 
     /// Has no connection yet: the hub closes idle ones just when the clock skips, which is when the next request starts.
     pub(super) fn create_fresh_client(&self, member: Member, account: Account) -> Result<Client> {
-        self.clients[&(member, account)].reconnect()
+        self.clients[&(member, account)].clone_with_new_connections()
     }
 
     /// Runs a command whose arguments have no spaces.
@@ -106,7 +106,7 @@ impl<'a> Hubs<'a> {
     }
 
     /// Sends what a command would, which costs less than starting it.
-    pub(super) fn control_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
+    pub(super) fn post_to_control_socket(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
         let mut connection = self.runtime.block_on(ControlConnection::connect(self.hub(member).site))?;
         self.runtime.block_on(connection.post(target, body.to_string().into_bytes()))
     }
@@ -114,7 +114,7 @@ impl<'a> Hubs<'a> {
     /// Sends a request about the situation report. Like `cresset report`, it waits while the hub is still counting.
     pub(super) fn post_once_counted(&self, member: Member, target: &str, request: &Value) -> Result<Value> {
         poll_until_some("the report's count", COUNT_DEADLINE, || {
-            match self.control_post(member, target, request) {
+            match self.post_to_control_socket(member, target, request) {
                 Err(error) if error.to_string().starts_with("busy:") => Err(error),
                 response => Ok(Some(response)),
             }
@@ -124,17 +124,17 @@ impl<'a> Hubs<'a> {
     /// Sends a file with these options of `cresset publish`.
     pub(super) fn publish(&self, member: Member, options: &str, file: String) -> Result<Value> {
         let _permit = self.runtime.block_on(self.uploads[member as usize].acquire())?;
-        self.control_post(member, &format!("/v1/publish?{options}"), file)
+        self.post_to_control_socket(member, &format!("/v1/publish?{options}"), file)
     }
 
-    pub(super) fn control_get(&self, member: Member, target: &str) -> Result<Value> {
+    pub(super) fn get_from_control_socket(&self, member: Member, target: &str) -> Result<Value> {
         let mut connection = self.runtime.block_on(ControlConnection::connect(self.hub(member).site))?;
         self.runtime.block_on(connection.get(target))
     }
 }
 
 /// The text at a JSON pointer.
-pub(super) fn text_at(answer: &Value, pointer: &str) -> Result<String> {
+pub(super) fn read_text_at_pointer(answer: &Value, pointer: &str) -> Result<String> {
     let text = answer.pointer(pointer).and_then(Value::as_str);
     Ok(text.with_context(|| format!("no {pointer} in {answer}"))?.to_owned())
 }

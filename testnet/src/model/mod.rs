@@ -71,17 +71,17 @@ struct Sequence {
 
 /// Runs the sequences that `options` selects, each on new hubs, and fails if the hubs differ from the model.
 pub(crate) fn run(directory: &Path, options: &ModelOptions) -> Result<()> {
-    let sequences = generate_sequences(options)?;
+    let sequences = load_and_generate_sequences(options)?;
     std::fs::create_dir(directory).with_context(|| format!("cannot create `{}`", directory.display()))?;
 
     let server = if options.postgres { Some(Server::start(&directory.join("postgres"))?) } else { None };
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let recipient = Programs::from_directory(options.recipient.as_deref().unwrap_or(programs.directory()))?;
     let platform = Platform { programs, recipient, postgres: server.as_ref().map(Server::address) };
 
     let mut failed = 0;
     for sequence in &sequences {
-        if let Err(error) = run_and_report(directory, &platform, sequence, options) {
+        if let Err(error) = run_sequence_and_report(directory, &platform, sequence, options) {
             println!("{} FAILS with --seed {}: {error:#}", sequence.name, options.seed);
             failed += 1;
             ensure!(options.keep_going, "the hubs differ from the model");
@@ -117,7 +117,7 @@ impl Sequence {
 }
 
 /// Collects the replayed sequences, the triples and the random sequences that `options` asks for.
-fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
+fn load_and_generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
     let mut sequences = Vec::new();
     for file in &options.replay {
         sequences.push(Sequence::read(file).with_context(|| format!("cannot replay `{}`", file.display()))?);
@@ -164,7 +164,7 @@ fn generate_random_sequences(seed: u64, disturbances: &[Disturbance], wanted_ste
 }
 
 /// Keeps the files of a sequence that fails.
-fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, options: &ModelOptions) -> Result<()> {
+fn run_sequence_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, options: &ModelOptions) -> Result<()> {
     let Sequence { name, steps } = sequence;
     let began = Instant::now();
     let findings = sequence::run(&directory.join(name), platform, steps)?;
@@ -181,7 +181,7 @@ fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, op
     if let Some(first) = findings.first()
         && !options.keep_going
     {
-        print_shortest(&directory.join("shrinking"), platform, first, steps)?;
+        shrink_and_print_failure(&directory.join("shrinking"), platform, first, steps)?;
     }
     ensure!(findings.is_empty(), "{} objects have a fault", findings.len());
     Ok(std::fs::remove_dir_all(directory.join(name))?)
@@ -207,7 +207,7 @@ fn format_summary(steps: &[Step]) -> String {
     format!("{subject}: {}", words.join(", "))
 }
 
-fn print_shortest(directory: &Path, platform: &Platform, finding: &Finding, steps: &[Step]) -> Result<()> {
+fn shrink_and_print_failure(directory: &Path, platform: &Platform, finding: &Finding, steps: &[Step]) -> Result<()> {
     let fails = |steps: &[Step]| {
         let findings = sequence::run(directory, platform, steps)?;
         std::fs::remove_dir_all(directory)?;

@@ -81,7 +81,7 @@ pub(super) struct View {
 
 impl View {
     /// `None` for an account that may read no content.
-    pub(super) fn reader(self) -> Option<Reader> {
+    pub(super) fn to_model_reader(self) -> Option<Reader> {
         let ceiling = match (self.account, self.output) {
             (Account::Auditor, _) => return None,
             (Account::Constituent, _) | (_, Output::MispGreenCsv) => Label::Green,
@@ -107,8 +107,8 @@ impl View {
         uuids: &BTreeMap<u32, Uuids>,
     ) -> Result<BTreeSet<Marker>> {
         let client = &hubs.create_fresh_client(self.member, self.account)?;
-        let get = |target: &str| self.request(hubs, client, target, None);
-        let post = |target: &str, body: Value| self.request(hubs, client, target, Some(body));
+        let get = |target: &str| self.fetch_response_text(hubs, client, target, None);
+        let post = |target: &str, body: Value| self.fetch_response_text(hubs, client, target, Some(body));
 
         let text = match self.output {
             // A search cannot list everything, so ask for each value that the model knows.
@@ -153,25 +153,25 @@ impl View {
     ) -> Result<String> {
         let with_notes = BTreeSet::from_iter(list_markers(model, Content::Note).map(|marker| marker.object));
         let objects = with_notes.iter().filter_map(|number| uuids.get(number)?.object.as_ref());
-        objects.map(|uuid| self.request(hubs, client, &format!("notes/{uuid}"), None)).collect()
+        objects.map(|uuid| self.fetch_response_text(hubs, client, &format!("notes/{uuid}"), None)).collect()
     }
 
     fn read_cases(self, hubs: &Hubs<'_>, client: &Client, uuids: &BTreeMap<u32, Uuids>) -> Result<String> {
-        let list = self.request(hubs, client, "cases?limit=500", None)?;
+        let list = self.fetch_response_text(hubs, client, "cases?limit=500", None)?;
 
         let mut cases = String::new();
         for uuid in uuids.values().filter_map(|uuids| uuids.case.as_ref()) {
             if list.contains(uuid) {
-                cases += &self.request(hubs, client, &format!("cases/{uuid}"), None)?;
+                cases += &self.fetch_response_text(hubs, client, &format!("cases/{uuid}"), None)?;
             }
         }
         Ok(cases + &list)
     }
 
     fn read_misp_feed(self, hubs: &Hubs<'_>, client: &Client) -> Result<String> {
-        let manifest = self.request(hubs, client, "feed/manifest.json", None)?;
+        let manifest = self.fetch_response_text(hubs, client, "feed/manifest.json", None)?;
         let events: BTreeMap<String, Value> = serde_json::from_str(&manifest)?;
-        events.keys().map(|uuid| self.request(hubs, client, &format!("feed/{uuid}.json"), None)).collect()
+        events.keys().map(|uuid| self.fetch_response_text(hubs, client, &format!("feed/{uuid}.json"), None)).collect()
     }
 
     /// The values that the hub calls known.
@@ -185,8 +185,8 @@ impl View {
         for values in Vec::from_iter(markers.map(Marker::to_domain)).chunks(VALUES_PER_SEARCH) {
             let request = json!({ "values": values });
             let answer = match self.output {
-                Output::Search => hubs.control_post(self.member, "/v1/search", request)?,
-                _ => serde_json::from_str(&self.request(hubs, client, "search/values", Some(request))?)?,
+                Output::Search => hubs.post_to_control_socket(self.member, "/v1/search", request)?,
+                _ => serde_json::from_str(&self.fetch_response_text(hubs, client, "search/values", Some(request))?)?,
             };
 
             for result in array_items(&answer["values"]) {
@@ -204,14 +204,14 @@ impl View {
             next: Option<String>,
         }
 
-        let collections: Value = serde_json::from_str(&self.request(hubs, client, "taxii2/cti/collections/", None)?)?;
+        let collections: Value = serde_json::from_str(&self.fetch_response_text(hubs, client, "taxii2/cti/collections/", None)?)?;
         let Some(id) = collections["collections"][0]["id"].as_str() else { return Ok(String::new()) };
 
         let first_page = format!("taxii2/cti/collections/{id}/objects/?match[version]=all");
         let mut target = first_page.clone();
         let mut pages = String::new();
         loop {
-            let page = self.request(hubs, client, &target, None)?;
+            let page = self.fetch_response_text(hubs, client, &target, None)?;
             pages += &page;
             let Some(next) = serde_json::from_str::<Page>(&page)?.next else { return Ok(pages) };
             target = format!("{first_page}&next={next}");
@@ -219,10 +219,10 @@ impl View {
     }
 
     /// What is hidden from the account reads as an empty JSON object.
-    fn request(self, hubs: &Hubs<'_>, client: &Client, target: &str, body: Option<Value>) -> Result<String> {
+    fn fetch_response_text(self, hubs: &Hubs<'_>, client: &Client, target: &str, body: Option<Value>) -> Result<String> {
         let request = match body {
-            Some(body) => client.request(Method::POST, target).body(body.to_string()),
-            None => client.request(Method::GET, target),
+            Some(body) => client.build_authenticated_request(Method::POST, target).body(body.to_string()),
+            None => client.build_authenticated_request(Method::GET, target),
         };
 
         hubs.runtime.block_on(async {

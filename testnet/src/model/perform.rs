@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::documents;
-use super::hubs::{Account, Hubs, Uuids, text_at};
+use super::hubs::{Account, Hubs, Uuids, read_text_at_pointer};
 use super::marker::Marker;
 use super::reference::{Operation, Version};
 use super::step::{Channel, Format, Member, Object, to_word};
@@ -27,7 +27,7 @@ pub(super) struct Performer<'a> {
 
 impl Performer<'_> {
     /// Carries out one operation of the model at the real hubs, and remembers the UUIDs that they assign.
-    pub(super) fn perform(&mut self, operation: &Operation) -> Result<()> {
+    pub(super) fn perform_operation(&mut self, operation: &Operation) -> Result<()> {
         match operation {
             Operation::Publish(version) => self.uuids.object = Some(self.publish(version)?),
 
@@ -57,7 +57,7 @@ impl Performer<'_> {
     /// Writes a note about the object at the partner.
     fn add_note(&self, text: &str) -> Result<()> {
         let note = json!({ "about": self.uuid()?, "text": text });
-        self.hubs.control_post(self.object.partner, "/v1/notes", note).map(drop)
+        self.hubs.post_to_control_socket(self.object.partner, "/v1/notes", note).map(drop)
     }
 
     /// Pins the object to the partner's draft report, with a comment.
@@ -73,14 +73,14 @@ impl Performer<'_> {
             self.open_case(*name, first_entry)?;
         }
         let entry = json!({ "about": self.uuids.case, "object": self.uuid()?, "text": text });
-        self.hubs.control_post(self.object.partner, "/v1/notes", entry).map(drop)
+        self.hubs.post_to_control_socket(self.object.partner, "/v1/notes", entry).map(drop)
     }
 
     fn uuid(&self) -> Result<String> {
         self.uuids.object.clone().context("the object was never published")
     }
 
-    fn api_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
+    fn post_to_api(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
         let client = self.hubs.create_fresh_client(member, Account::System)?;
         let request = client.post(target, body.to_string());
         Ok(serde_json::from_slice(&self.hubs.runtime.block_on(request)?)?)
@@ -103,14 +103,14 @@ impl Performer<'_> {
         let Object { number, format, .. } = self.object;
         if format == Format::List {
             let target = format!("feeds/lists/feed-{number}?{list_labels}");
-            return text_at(&self.api_post(Member::At, &target, document)?, "/uuid");
+            return read_text_at_pointer(&self.post_to_api(Member::At, &target, document)?, "/uuid");
         }
 
         let target = match &self.uuids.object {
             Some(uuid) => format!("events/edit/{uuid}"),
             None => "events/add".to_owned(),
         };
-        text_at(&self.api_post(Member::At, &target, document)?, "/Event/uuid")
+        read_text_at_pointer(&self.post_to_api(Member::At, &target, document)?, "/Event/uuid")
     }
 
     /// Publishes a document through the control socket, and returns its UUID.
@@ -124,12 +124,12 @@ impl Performer<'_> {
         if let Some(limit) = version.destroy_by {
             options += &format!("&destroy_by={}", documents::format_rfc_3339(limit)?);
         }
-        text_at(&self.hubs.publish(Member::At, &options, document)?, "/objects/0/uuid")
+        read_text_at_pointer(&self.hubs.publish(Member::At, &options, document)?, "/objects/0/uuid")
     }
 
     /// Submits a form of the console. Returns the path and the text of the page that follows.
     fn submit_form(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
-        self.hubs.runtime.block_on(self.browser.context("nobody is signed in")?.submit(path, fields))
+        self.hubs.runtime.block_on(self.browser.context("nobody is signed in")?.submit_form(path, fields))
     }
 
     /// Makes a version in the web console: opens the editor, changes the label or removes values, and releases the
@@ -140,7 +140,7 @@ impl Performer<'_> {
 
         let title = documents::format_title(self.object);
         let label = to_word(&version.label);
-        let tags = documents::handling_tags(version)?.join("\n");
+        let tags = documents::build_handling_tags(version)?.join("\n");
         let removed = Vec::from_iter(version.dropped.keys().copied().map(documents::derive_attribute_uuid));
         let mut fields = vec![
             ("action", "plan"),
@@ -173,10 +173,10 @@ impl Performer<'_> {
         let description = format!("Who runs {} now?", name.to_domain());
         let case =
             json!({ "title": "Joint work", "description": description, "label": "green", "to": [to_word(&partner)] });
-        let uuid = text_at(&self.hubs.control_post(Member::At, "/v1/cases", case)?, "/objects/0/uuid")?;
+        let uuid = read_text_at_pointer(&self.hubs.post_to_control_socket(Member::At, "/v1/cases", case)?, "/objects/0/uuid")?;
 
-        self.hubs.control_get(partner, &format!("/v1/objects/{uuid}?wait_s=120"))?;
-        self.hubs.control_post(partner, "/v1/notes", json!({ "about": uuid, "text": first_entry }))?;
+        self.hubs.get_from_control_socket(partner, &format!("/v1/objects/{uuid}?wait_s=120"))?;
+        self.hubs.post_to_control_socket(partner, "/v1/notes", json!({ "about": uuid, "text": first_entry }))?;
         self.uuids.case = Some(uuid);
         Ok(())
     }
@@ -189,7 +189,7 @@ impl Performer<'_> {
             }
             Format::Stix | Format::List => json!({ "value": marker.to_domain(), "type": "1" }),
         };
-        self.api_post(self.object.partner, "sightings/add", sighting).map(drop)
+        self.post_to_api(self.object.partner, "sightings/add", sighting).map(drop)
     }
 
     fn withdraw(&self, class: &str) -> Result<()> {
@@ -197,10 +197,10 @@ impl Performer<'_> {
         let request = |key: &str| json!({ key: uuid, "class": class, "reason": REASON });
         match self.object.channel {
             Channel::Api if self.object.format == Format::Misp => {
-                self.api_post(Member::At, "withdrawals", request("uuid")).map(drop)
+                self.post_to_api(Member::At, "withdrawals", request("uuid")).map(drop)
             }
             Channel::Api | Channel::Command => {
-                self.hubs.control_post(Member::At, "/v1/withdraw", request("object")).map(drop)
+                self.hubs.post_to_control_socket(Member::At, "/v1/withdraw", request("object")).map(drop)
             }
             Channel::Console => {
                 self.submit_form("/withdrawals", &[("object", &uuid), ("class", class), ("reason", REASON)]).map(drop)

@@ -67,7 +67,7 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
 
     let mut run = Run { hubs, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
     run.execute_steps(steps)?;
-    run.finish(steps)?;
+    run.run_final_checks(steps)?;
     Ok(run.findings.into_values().collect())
 }
 
@@ -152,7 +152,7 @@ impl Run<'_> {
         let mut jobs = Vec::new();
         for (&object, actions) in by_object.iter().filter(|(object, _)| !self.findings.contains_key(&object.number)) {
             let Some(&action) = actions.get(round) else { continue };
-            let operation = self.model.apply(object, action);
+            let operation = self.model.apply_action(object, action);
             jobs.push((object, action, operation.with_context(|| format!("{action:?} of {object} is impossible"))?));
         }
         Ok(jobs)
@@ -162,7 +162,7 @@ impl Run<'_> {
         let outcomes = map_concurrently(PERFORMERS, jobs, |(object, _, operation)| {
             let uuids = self.uuids.get(&object.number).cloned().unwrap_or_default();
             let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids };
-            performer.perform(operation).map(|()| performer.uuids)
+            performer.perform_operation(operation).map(|()| performer.uuids)
         });
 
         for ((object, action, _), outcome) in jobs.iter().zip(outcomes) {
@@ -209,7 +209,7 @@ impl Run<'_> {
         self.check_outputs_and_record_faults(Output::QUICK)
     }
 
-    fn finish(&mut self, steps: &[Step]) -> Result<()> {
+    fn run_final_checks(&mut self, steps: &[Step]) -> Result<()> {
         // So many withdrawals count as a mass withdrawal, and their receipts are overdue until a person confirms it.
         if steps.contains(&Step::Begin(Disturbance::DaysPass)) {
             for member in [Member::Lu, Member::Ee] {
@@ -219,11 +219,11 @@ impl Run<'_> {
 
         self.await_idle_and_advance_model(ACTION_TIME)?;
         self.check_outputs_and_record_faults(Output::value_variants())?;
-        self.record_faults_and_untrack_objects(compare::check_receipts(&self.hubs, &self.model, &self.uuids)?);
+        self.record_faults_and_untrack_objects(compare::find_receipt_faults(&self.hubs, &self.model, &self.uuids)?);
 
         // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
         let loses_records = steps.contains(&Step::Begin(Disturbance::RestoreOriginEarly));
-        compare::check_audit(&self.hubs, if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
+        compare::export_and_audit_bundles(&self.hubs, if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
 
         // An expiry shows only then, and nothing else may change.
         self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])

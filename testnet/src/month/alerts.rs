@@ -89,7 +89,7 @@ impl SentDemoAlerts {
         for (planned, id) in &self.0 {
             if planned.day < OPEN_FROM && planned.day + 3 == day {
                 let sender = network.hub(planned.hub % hubs);
-                sender.run(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
+                sender.run_cli(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
             }
         }
         Ok(())
@@ -101,7 +101,7 @@ impl SentDemoAlerts {
             && let Some((_, id)) = self.0.iter().find(|(planned, _)| planned.day == OPEN_FROM)
         {
             let question = "Which firmware versions did the scans look for?";
-            network.hub(1).run(&["alert", "ask", id, "--text", question], &[0])?;
+            network.hub(1).run_cli(&["alert", "ask", id, "--text", question], &[0])?;
         }
         Ok(())
     }
@@ -111,13 +111,13 @@ impl SentDemoAlerts {
 fn send_and_acknowledge(network: &mut Network<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
     let hubs = network.hubs().count();
     let sender = planned.hub % hubs;
-    let id = send(&network.hub(sender), planned, related)?;
+    let id = send_demo_alert(&network.hub(sender), planned, related)?;
 
     // Leave the last day's alerts unacknowledged at the first hub, whose console the demo shows.
     let first_hub = if planned.day == LAST_DAY { 1 } else { 0 };
     for n in (first_hub..hubs).filter(|n| *n != sender) {
         network.wait_for(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
-            hub.run(&["alert", "ack", &id], &[0]).map(Some)
+            hub.run_cli(&["alert", "ack", &id], &[0]).map(Some)
         })?;
     }
 
@@ -133,7 +133,7 @@ fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
     if hub.site.country == to {
         return Ok(());
     }
-    let recording = SparseTestFile::write(hub.site.directory.join("segment-4.h5"), 24)?;
+    let recording = SparseTestFile::create(hub.site.directory.join("segment-4.h5"), 24)?;
     let mut command = hub.command(&["attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
     command.args(["--title", "Acoustic recording of the dragged anchor", "--about", alert]).arg(&recording.path);
     crate::process::run_expecting_exit_codes(
@@ -143,7 +143,7 @@ fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
     .map(drop)
 }
 
-fn send(hub: &Hub<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
+fn send_demo_alert(hub: &Hub<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
     let mut command =
         hub.command(&["--json", "alert", "send", "--title", planned.title, "--description", planned.description]);
     command.args(planned.options.split_whitespace());

@@ -24,7 +24,7 @@ const CONSTITUENTS: [(&str, &str, &str, &str); 3] = [
 ];
 
 /// Publishes what the hubs found on the last day. Returns the UUIDs of the objects that the critical alert refers to.
-pub(super) fn publish(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
+pub(super) fn set_up_demo_incident(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
     let related = publish_findings(hubs, author)?;
     publish_infection(&hubs[0], author.now)?;
     hubs.iter().try_for_each(|hub| add_constituents_and_catalogue(hub, author.now))?;
@@ -67,8 +67,8 @@ fn publish_infection(hub: &Hub<'_>, now: i64) -> Result<()> {
 fn add_constituents_and_catalogue(hub: &Hub<'_>, now: i64) -> Result<()> {
     for (name, organisation, network, version) in CONSTITUENTS {
         let add = ["account", "add", name, "--organisation", organisation, "--kind", "constituent", "--need-to-know"];
-        hub.run(&add, &[0])?;
-        hub.run(
+        hub.run_cli(&add, &[0])?;
+        hub.run_cli(
             &["account", "assets", name, "--network", network, "--product", &format!("{GATEWAY}:{version}")],
             &[0],
         )?;
@@ -80,7 +80,7 @@ fn add_constituents_and_catalogue(hub: &Hub<'_>, now: i64) -> Result<()> {
             "shortDescription": "The diagnostics page needs no login.", "requiredAction": "Update to 4.2.",
             "dueDate": day(now + 7 * super::DAY_S), "knownRansomwareCampaignUse": "Unknown" }] });
     let file = write_hub_file(hub, "exploited.json", &catalogue.to_string())?;
-    hub.run(&["exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
+    hub.run_cli(&["exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
 }
 
 fn build_event(

@@ -109,7 +109,7 @@ impl DemoDataGenerator<'_> {
         tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
         tags.push(format!("misp-galaxy:malpedia=\"{}\"", campaign.name));
         tags.push(format!("misp-galaxy:mitre-attack-pattern=\"{}\"", self.random.pick(&campaign.techniques)));
-        if self.random.chance(850) {
+        if self.random.next_bool_per_mille(850) {
             tags.push(format!("misp-galaxy:sector=\"{}\"", campaign.sector));
         }
         tags.iter().map(|name| json!({ "name": name })).collect()
@@ -129,7 +129,7 @@ impl DemoDataGenerator<'_> {
                     let url = format!("https://{}/{}", self.random_domain(campaign), self.random.pick(&HOSTS));
                     ("url", "Network activity", url)
                 }
-                _ => ("sha256", "Payload delivery", HEXLOWER.encode(&self.random.bytes32())),
+                _ => ("sha256", "Payload delivery", HEXLOWER.encode(&self.random.next_32_bytes())),
             };
             let attribute =
                 json!({ "type": kind, "category": category, "value": value, "to_ids": true, "first_seen": first_seen });
@@ -159,7 +159,7 @@ impl DemoDataGenerator<'_> {
     }
 
     /// A domain that some hub has probably reported.
-    pub(super) fn pick_known_domain(&mut self) -> String {
+    pub(super) fn generate_campaign_domain(&mut self) -> String {
         let campaign = self.pick_campaign();
         self.random_domain(campaign)
     }

@@ -24,9 +24,9 @@ const SEED: u64 = 2_025_038;
 const EVENTS_A_DAY: [u64; 3] = [6, 3, 5];
 
 /// A clock for all programs, at the start of the month.
-pub(crate) fn create_clock(root: &Path) -> Result<ShiftedClock> {
-    let clock = ShiftedClock::create(root)?.for_all_programs();
-    clock.set_ahead(-DAYS.cast_signed())?;
+pub(crate) fn create_clock_at_month_start(root: &Path) -> Result<ShiftedClock> {
+    let clock = ShiftedClock::create(root)?.enable_for_all_programs();
+    clock.set_offset_days(-DAYS.cast_signed())?;
     Ok(clock)
 }
 
@@ -42,36 +42,36 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
 
     // The hubs' clock starts in the past, and reaches the present on the last day.
     for day in 1..=DAYS {
-        clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
+        clock.set_offset_days(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;
 
         // Each hub publishes the day's events, and its sensor reports values that it has seen.
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
             let mut author = DemoDataGenerator { random: &mut random, country: &hub.site.name, day, now };
-            publish_day(hub, n, &mut author, group)?;
+            simulate_day_at_hub(hub, n, &mut author, group)?;
             report_sightings(&runtime, sensor, &mut author);
         }
 
         // The month ends with an incident, to which the last alert refers.
         let mut author = DemoDataGenerator { random: &mut random, country: "", day, now };
-        let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
+        let related = if day == DAYS { incident::set_up_demo_incident(&hubs, &mut author)? } else { Vec::new() };
 
         // Let the hubs catch up with each other before the day's alerts.
-        network.wait_until_equal()?;
+        network.wait_until_synchronised()?;
         sent_alerts.simulate_alerts_for_day(day, network, &related)?;
     }
 
     // Leave some items waiting for an operator's decision.
-    fill_queues(&runtime, &hubs, &mut random, clock)?;
-    network.wait_until_equal()
+    fill_operator_queues(&runtime, &hubs, &mut random, clock)?;
+    network.wait_until_synchronised()
 }
 
 /// Leaves every hub with a contribution and other tasks that wait for its operator.
-fn fill_queues(runtime: &Runtime, hubs: &[Hub<'_>], random: &mut SeededRandom, clock: &ShiftedClock) -> Result<()> {
+fn fill_operator_queues(runtime: &Runtime, hubs: &[Hub<'_>], random: &mut SeededRandom, clock: &ShiftedClock) -> Result<()> {
     for hub in hubs {
         let mut author = DemoDataGenerator { random, country: &hub.site.name, day: DAYS, now: clock.now()? };
         submit_contribution(runtime, hub, &mut author)?;
-        add_operator_tasks(hub, &mut author)?;
+        add_review_contacts_and_backup(hub, &mut author)?;
     }
     Ok(())
 }
@@ -83,7 +83,7 @@ fn create_sensor_accounts(hubs: &[Hub<'_>]) -> Result<Vec<Client>> {
 
 /// Reports sightings of two domains. The hub may refuse them, if nobody has published these yet.
 fn report_sightings(runtime: &Runtime, sensor: &Client, author: &mut DemoDataGenerator<'_>) {
-    let sighted = [author.pick_known_domain(), author.pick_known_domain()];
+    let sighted = [author.generate_campaign_domain(), author.generate_campaign_domain()];
     let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": sighted }).to_string()));
 }
 
@@ -95,7 +95,7 @@ fn submit_contribution(runtime: &Runtime, hub: &Hub<'_>, author: &mut DemoDataGe
 }
 
 /// Publishes one day's documents at hub number `n`. Weekends are quiet.
-fn publish_day(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str) -> Result<()> {
+fn simulate_day_at_hub(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str) -> Result<()> {
     // 1 January 1970 was a Thursday.
     let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
     let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
@@ -111,7 +111,7 @@ fn publish_day(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, grou
         && let Some(mistake) = events.first()
     {
         let uuid = mistake["Event"]["uuid"].as_str().context("an event has no UUID")?;
-        hub.run(&["withdraw", uuid, "--class", "error", "--reason", "lists a sinkhole as a command server"], &[0])?;
+        hub.run_cli(&["withdraw", uuid, "--class", "error", "--reason", "lists a sinkhole as a command server"], &[0])?;
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn publish_weekday_documents(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, 
 }
 
 /// Adds duty contacts, a backup, and a unit held for review.
-fn add_operator_tasks(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
+fn add_review_contacts_and_backup(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
     let mut event = author.generate_event("green");
     event["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "tlp:unclear" }]);
     hub.publish(&write_hub_file(hub, "events.json", &event.to_string())?, &[])?;
@@ -148,6 +148,6 @@ fn add_operator_tasks(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Resu
          emails = [\"duty@{}\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n",
         hub.site.name, hub.site.domain
     );
-    hub.run(&["contacts", "state", &write_hub_file(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
+    hub.run_cli(&["contacts", "state", &write_hub_file(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
     hub.backup(&hub.site.directory.join("backups"))
 }

@@ -25,15 +25,15 @@ pub(super) fn configure_mutual_bridges(
     root: &Path,
 ) -> Result<()> {
     // Each member list (roster) names the other side as a partner for up to TLP:GREEN, and assigns the roles.
-    let mut options = west.partner_options((north.name, &north.id), MEMBER, "green")?;
+    let mut options = west.prepare_partner_agreement_options((north.name, &north.id), MEMBER, "green")?;
     options.extend(["--roles=AT=bridge,matching", "--roles=LU=matching"].map(str::to_owned));
     west.change_roster(&options)?;
-    let mut options = north.partner_options((west.name, &west.id), MEMBER, "green")?;
+    let mut options = north.prepare_partner_agreement_options((west.name, &west.id), MEMBER, "green")?;
     options.push("--roles=FI=bridge".to_owned());
     north.change_roster(&options)?;
 
     // Keep the north's roster, which is needed to verify what comes from there.
-    std::fs::copy(north.roster(), root.join(PARTNER_ROSTER))?;
+    std::fs::copy(north.roster_path(), root.join(PARTNER_ROSTER))?;
 
     // West to north: the north reads the west's outgoing directory. Save the key to which the west must encrypt.
     let partner = north.hub(MEMBER);
@@ -44,7 +44,7 @@ pub(super) fn configure_mutual_bridges(
 
     // North to west: export the west's key, and have the north send whatever a read-only account may see.
     let key = partner.site.directory.join("west.key");
-    west.hub(MEMBER).run(&["transfer", "key", "--out", &key.to_string_lossy()], &[0])?;
+    west.hub(MEMBER).run_cli(&["transfer", "key", "--out", &key.to_string_lossy()], &[0])?;
     consortium::add_read_only_account(partner, BRIDGE_ACCOUNT, "--kind organisation")?;
     consortium::configure_outgoing_transfer(partner, west.name, BRIDGE_ACCOUNT, &key, &root.join(INCOMING))?;
     // Pin the protocol version. This line continues the configuration section that was just written.
@@ -54,11 +54,11 @@ pub(super) fn configure_mutual_bridges(
 
 /// Lets the partner send one more event after the frozen hub has stopped, and sets its files aside. Returns the event's UUID.
 pub(super) fn create_undelivered_transfer(north: &mut Consortium<'_>, root: &Path) -> Result<String> {
-    let sent = consortium::outgoing_status(north.hub(MEMBER), "west")?["sent"].take();
+    let sent = consortium::fetch_outgoing_transfer_status(north.hub(MEMBER), "west")?["sent"].take();
     let (uuid, event) = fixture::write_small(&root.join("inputs"), UNDELIVERED)?;
     north.hub(MEMBER).publish(&event, &[])?;
     north.network.wait_for(MEMBER, "a transfer file", DEADLINE, |hub| {
-        Ok((consortium::outgoing_status(hub, "west")?["sent"] != sent).then_some(()))
+        Ok((consortium::fetch_outgoing_transfer_status(hub, "west")?["sent"] != sent).then_some(()))
     })?;
     north.network.stop_all()?;
     std::fs::rename(root.join(INCOMING), root.join(UNDELIVERED))?;

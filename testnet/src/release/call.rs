@@ -41,9 +41,9 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
     let no_facts = |()| Facts::new();
     match words {
         // Controlling the hub and the mock servers around it.
-        ["start"] => workspace.start(false).map(no_facts),
-        ["start", "signing"] => workspace.start(true).map(no_facts),
-        ["stop"] => workspace.stop().map(no_facts),
+        ["start"] => workspace.start_hub(false).map(no_facts),
+        ["start", "signing"] => workspace.start_hub(true).map(no_facts),
+        ["stop"] => workspace.stop_hub().map(no_facts),
         ["configure", file] => {
             workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(no_facts)
         }
@@ -51,9 +51,9 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
 
         // What the hub has written to a data lake, or sent to a mock server.
         ["lake", directory] => lake::collect_facts(&workspace.root.join(directory), pinned),
-        ["seen", target] => Ok(facts::from_json(&workspace.partners()?.find_requests(target), pinned)),
+        ["seen", target] => Ok(facts::from_json(&workspace.mock_servers()?.find_requests(target), pinned)),
 
-        ["misp-publish", file] => workspace.partners()?.publish_at_misp(&workspace.root.join(file)).map(no_facts),
+        ["misp-publish", file] => workspace.mock_servers()?.publish_at_misp(&workspace.root.join(file)).map(no_facts),
 
         // Querying the hub's interfaces.
         ["signin", account] => sign_in(workspace, account).map(no_facts),
@@ -81,7 +81,7 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
 
 fn call_console(workspace: &Workspace, request: &str, form: &[&str], pinned: &[&str]) -> Result<Facts> {
     let session = workspace.session.as_ref().context("`signin` must come first")?;
-    Ok(session.call(request, &form.join(" "))?.to_facts(pinned))
+    Ok(session.send_console_request(request, &form.join(" "))?.to_facts(pinned))
 }
 
 fn call_control_socket(workspace: &Workspace, request: &str, pinned: &[&str]) -> Result<Facts> {
@@ -114,7 +114,7 @@ fn sign_in(workspace: &mut Workspace, account: &str) -> Result<()> {
     command.args(["--json", "console", "link", account, "--config"]).arg(workspace.site.config_file());
     let link: Value = serde_json::from_slice(&run_program(&mut command, &[0])?.stdout)?;
 
-    workspace.session = Some(Session::open(link["url"].as_str().context("no link")?)?);
+    workspace.session = Some(Session::sign_in_with_link(link["url"].as_str().context("no link")?)?);
     Ok(())
 }
 

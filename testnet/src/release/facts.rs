@@ -69,7 +69,7 @@ pub(super) fn parse_subcommands(help: &str) -> Vec<&str> {
     let is_other = |heading: &str| ["Arguments:", "Example:", "Examples:"].contains(&heading);
     let headings = help.lines().filter(|line| line.ends_with(':') && !line.starts_with(' ') && !is_other(line));
     let names =
-        headings.flat_map(|heading| section_entries(help, heading)).filter_map(|entry| entry.split_whitespace().next());
+        headings.flat_map(|heading| list_section_entries(help, heading)).filter_map(|entry| entry.split_whitespace().next());
     names.filter(|name| *name != "help" && !name.starts_with('-')).collect()
 }
 
@@ -77,7 +77,7 @@ pub(super) fn parse_subcommands(help: &str) -> Vec<&str> {
 pub(super) fn from_help(command: &str, help: &str) -> Facts {
     let mut facts = Facts::from([command.to_owned()]);
     facts.extend(
-        (1..=section_entries(help, "Arguments:").count()).map(|position| format!("{command} argument {position}")),
+        (1..=list_section_entries(help, "Arguments:").count()).map(|position| format!("{command} argument {position}")),
     );
 
     // Allowed values belong to the option that was named last.
@@ -97,7 +97,7 @@ pub(super) fn from_help(command: &str, help: &str) -> Facts {
 /// The flags that a line of help introduces, each with ` VALUE` if it takes one.
 fn parse_flags(line: &str) -> Vec<(&str, &'static str)> {
     let text = line.trim_start();
-    if !is_entry(line) || !text.starts_with('-') {
+    if !is_help_entry_line(line) || !text.starts_with('-') {
         return Vec::new();
     }
 
@@ -114,14 +114,14 @@ fn parse_allowed_values(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Descriptions are indented further than what they describe.
-fn is_entry(line: &str) -> bool {
+fn is_help_entry_line(line: &str) -> bool {
     const ENTRY_INDENT_MAX: usize = 6;
     !line.trim().is_empty() && line.len() - line.trim_start().len() <= ENTRY_INDENT_MAX
 }
 
-fn section_entries<'h>(help: &'h str, heading: &'h str) -> impl Iterator<Item = &'h str> {
+fn list_section_entries<'h>(help: &'h str, heading: &'h str) -> impl Iterator<Item = &'h str> {
     let section = help.lines().skip_while(move |line| *line != heading).skip(1);
-    section.take_while(|line| line.is_empty() || line.starts_with(' ')).filter(|line| is_entry(line))
+    section.take_while(|line| line.is_empty() || line.starts_with(' ')).filter(|line| is_help_entry_line(line))
 }
 
 /// Names, types and label names on an OpenMetrics page.

@@ -9,9 +9,9 @@ use anyhow::{Result, bail, ensure};
 pub(super) fn run_file_call(root: &Path, words: &[&str]) -> Result<()> {
     match words {
         ["remove", directory] => fs::remove_dir_all(root.join(directory))?,
-        ["move", from, to] => fs::rename(root.join(from), prepare_destination(root, to)?)?,
-        ["copy", from, to] => fs::copy(root.join(from), prepare_destination(root, to)?).map(drop)?,
-        ["write", file, word] => fs::write(prepare_destination(root, file)?, word)?,
+        ["move", from, to] => fs::rename(root.join(from), create_parent_directories_for(root, to)?)?,
+        ["copy", from, to] => fs::copy(root.join(from), create_parent_directories_for(root, to)?).map(drop)?,
+        ["write", file, word] => fs::write(create_parent_directories_for(root, file)?, word)?,
         ["replace", file, old, new] => {
             let text = fs::read_to_string(root.join(file))?;
             ensure!(text.contains(old), "`{file}` lacks `{old}`");
@@ -23,7 +23,7 @@ pub(super) fn run_file_call(root: &Path, words: &[&str]) -> Result<()> {
 }
 
 /// Creates the directory of a new file, and returns the file's path.
-fn prepare_destination(root: &Path, file: &str) -> Result<PathBuf> {
+fn create_parent_directories_for(root: &Path, file: &str) -> Result<PathBuf> {
     let path = root.join(file);
     fs::create_dir_all(path.parent().unwrap_or(root))?;
     Ok(path)

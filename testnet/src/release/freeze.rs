@@ -57,7 +57,7 @@ const LEFT_OUT: [&str; 7] =
 ///
 /// Starts three hubs in `root`, plays the scripted calls in the directory `recipe` against them, and packs their
 /// files.
-pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
+pub(super) fn generate_release_data_archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
 
@@ -75,7 +75,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     // A partner consortium gives the archive imports and transfer files.
     let mut west = Consortium::start_founded("west", founded.consortium.clone(), &programs, &topology)?;
     let partner_topology = consortium::create_topology(scratch, "north", &["FI", "SE"])?;
-    let mut north = Consortium::start("north", &programs, &partner_topology)?;
+    let mut north = Consortium::create_and_start("north", &programs, &partner_topology)?;
     story.run_step("Connect a partner", || bridge::configure_mutual_bridges(&mut west, &mut north, root))?;
 
     // Switch on private matching at one hub, so that the archive covers that feature too.
@@ -103,7 +103,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     // Export what an auditor would keep.
     increments::export_next_scheduled_bundle(&mut network, AUSTRIA, root, "watched")?;
     let until = story.run_step("Export the bundles", || {
-        export_bundles(&programs, &mut network, &clock, root, &founded.consortium)
+        end_slot_and_export_bundles(&programs, &mut network, &clock, root, &founded.consortium)
     })?;
     increments::export_next_scheduled_bundle(&mut network, AUSTRIA, root, "unwatched")?;
 
@@ -111,7 +111,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     back_up_and_publish(network.hub(AUSTRIA), root, &inputs)?;
 
     // What Estonia misses now, it must read with a later release.
-    network.stop(ESTONIA)?;
+    network.stop_hub(ESTONIA)?;
     story.run_step("Go on after the backup", || {
         history::run_and_check_calls(&mut workspace, &sites, &recipe.join("after-backup.calls"))
     })?;
@@ -122,14 +122,14 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     revoke_estonian_certificates(&programs, &topology, &founded.consortium)?;
 
     // Write down what later tests must know about this run, and pack the files.
-    write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
+    complete_and_write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
     pack_with_dump(&story, &programs, release, root, scratch)
 }
 
 /// Creates a clock that is one ten-minute logging period (slot) in the past. The run later skips a slot, and so ends at
 /// the time-stamp authority's real time.
 fn create_clock_one_slot_behind(scratch: &Path) -> Result<ShiftedClock> {
-    let clock = ShiftedClock::create(scratch)?.for_all_programs();
+    let clock = ShiftedClock::create(scratch)?.enable_for_all_programs();
     clock.set_to(clock.now()? - SLOT_SECONDS)?;
     Ok(clock)
 }
@@ -148,7 +148,7 @@ fn create_time_stamp_authority(scratch: &Path, root: &Path) -> Result<OpensslAut
 }
 
 /// Completes and writes the manifest, which tells later checks the time and the ids of this run.
-fn write_manifest(
+fn complete_and_write_manifest(
     manifest: &mut FrozenReleaseManifest,
     root: &Path,
     consortium: String,
@@ -177,7 +177,7 @@ fn restart_with_connectors(
     root: &Path,
     authority: OpensslAuthority,
 ) -> Result<MockConnectorServers> {
-    network.stop(AUSTRIA)?;
+    network.stop_hub(AUSTRIA)?;
     let partners = MockConnectorServers::start_and_configure_hub(root, network.hub(AUSTRIA).site, Some(authority))?;
     network.start_stopped_hub(AUSTRIA)?;
     network.wait_until_connected()?;
@@ -202,38 +202,38 @@ fn pack_with_dump(
     scratch: &Path,
 ) -> Result<()> {
     let archive = release.join(ARCHIVE);
-    pack_archive(root, &archive)?;
+    sanitise_and_pack_archive(root, &archive)?;
     story.run_step("Move a copy of the hub to PostgreSQL, and dump it", || {
-        write_postgres_dump(programs, release, &scratch.join("copy"), &root.join(DUMP))
+        migrate_copy_and_dump_postgres(programs, release, &scratch.join("copy"), &root.join(DUMP))
     })?;
-    pack_archive(root, &archive)
+    sanitise_and_pack_archive(root, &archive)
 }
 
 /// Ends the current slot, and exports all hubs' bundles once they confirm each other. Returns the time up to which they do.
-fn export_bundles(
+fn end_slot_and_export_bundles(
     programs: &Programs,
     network: &mut Network<'_>,
     clock: &ShiftedClock,
     root: &Path,
     consortium: &str,
 ) -> Result<u64> {
-    let published = network.hub(AUSTRIA).status()?.size;
+    let published = network.hub(AUSTRIA).fetch_status()?.size;
     clock.set_to(clock.now()? + SLOT_SECONDS)?;
-    network.wait_for(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
+    network.wait_for(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.fetch_status()?.backed_up >= published).then_some(())))?;
 
     let until = clock.now()?.unsigned_abs();
     let partner = root.join(bridge::PARTNER_ROSTER);
-    audit::wait_until_witnessed(programs, network, &root.join("bundles"), consortium, until, Some(&partner))?;
+    audit::export_bundles_until_witnessed(programs, network, &root.join("bundles"), consortium, until, Some(&partner))?;
 
     for hub in network.hubs() {
-        hub.export(&root.join(format!("bundles/{}.tar", hub.site.country.to_lowercase())))?;
+        hub.export_bundle(&root.join(format!("bundles/{}.tar", hub.site.country.to_lowercase())))?;
     }
     Ok(until)
 }
 
 /// Writes the samples of every format into `at/` and, changed, into `lu/`.
 fn write_sample_variants(samples: &Path, inputs: &Path) -> Result<()> {
-    for sample in audit::files_below(samples)? {
+    for sample in audit::list_files_recursively(samples)? {
         let text = std::fs::read_to_string(&sample)?;
         let changed = SAMPLE_CHANGES.iter().fold(text.clone(), |text, (from, to)| text.replace(from, to));
         for (hub, text) in [("at", text), ("lu", changed)] {
@@ -245,7 +245,7 @@ fn write_sample_variants(samples: &Path, inputs: &Path) -> Result<()> {
 }
 
 /// The dump holds what the migration copied, and an event that the hub wrote to PostgreSQL itself.
-fn write_postgres_dump(programs: &Programs, release: &Path, directory: &Path, file: &Path) -> Result<()> {
+fn migrate_copy_and_dump_postgres(programs: &Programs, release: &Path, directory: &Path, file: &Path) -> Result<()> {
     let mut copy = Workspace::unpack(programs, release, directory)?;
     let event = fixture::write_small(directory, "on-postgres")?.1;
     copy.move_to_postgres(None)?;
@@ -253,12 +253,12 @@ fn write_postgres_dump(programs: &Programs, release: &Path, directory: &Path, fi
         copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config_file()),
         &[0],
     )?;
-    copy.start(true)?;
+    copy.start_hub(true)?;
     run_expecting_exit_codes(
         copy.command("cresset").arg("publish").arg(event).arg("--config").arg(copy.site.config_file()),
         &[0],
     )?;
-    copy.stop()?;
+    copy.stop_hub()?;
     copy.postgres()?.dump(file)
 }
 
@@ -268,9 +268,9 @@ fn populate_objects_and_queues(network: &mut Network<'_>, inputs: &Path, group: 
     let luxembourg = network.hub(LUXEMBOURG);
     let input = |name: &str| inputs.join(name).to_string_lossy().into_owned();
 
-    austria.run(&["policy", "adopt", &input("national"), "--reason", "frozen"], &[0])?;
+    austria.run_cli(&["policy", "adopt", &input("national"), "--reason", "frozen"], &[0])?;
     for hub in [austria, luxembourg] {
-        hub.run(&["contacts", "state", &input("contacts.toml")], &[0])?;
+        hub.run_cli(&["contacts", "state", &input("contacts.toml")], &[0])?;
     }
 
     publish_own_objects(austria, inputs, group)?;
@@ -281,7 +281,7 @@ fn populate_objects_and_queues(network: &mut Network<'_>, inputs: &Path, group: 
         fixture::write_small(inputs, name)?;
     }
 
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     let red = fixture::layer_value("red");
     network.wait_for(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.count_search_hits(&red)? > 0).then_some(())))
 }
@@ -291,10 +291,10 @@ fn publish_own_objects(austria: Hub<'_>, inputs: &Path, group: &str) -> Result<(
     let addressing = ["--to", "EE", "--group", GROUP.name];
     austria.publish(&fixture::write_beacon(inputs, group)?, &addressing)?;
     austria.publish(&fixture::write_beacon_update(inputs, group)?, &addressing)?;
-    austria.run(&["publish", &inputs.join("unlabelled.json").to_string_lossy()], &[0, 4])?;
+    austria.run_cli(&["publish", &inputs.join("unlabelled.json").to_string_lossy()], &[0, 4])?;
 
     let (_, on_hold) = fixture::write_small(inputs, "on-hold")?;
-    austria.run(&["publish", &on_hold.to_string_lossy(), "--hold", "24h"], &[0, 3])?;
+    austria.run_cli(&["publish", &on_hold.to_string_lossy(), "--hold", "24h"], &[0, 3])?;
     Ok(())
 }
 
@@ -313,13 +313,13 @@ fn add_accounts_and_submit_data(hub: &Hub<'_>) -> Result<BTreeMap<String, String
     let mut variables = BTreeMap::new();
     for (name, options) in ACCOUNTS {
         let line = format!("--json account add {name}.example --organisation {name}-org {options}");
-        let added: Value = serde_json::from_slice(&hub.run(&Vec::from_iter(line.split(' ')), &[0])?.stdout)?;
+        let added: Value = serde_json::from_slice(&hub.run_cli(&Vec::from_iter(line.split(' ')), &[0])?.stdout)?;
         for (what, value) in [("key", &added["key"]), ("id", &added["accounts"][0]["id"])] {
             let value = value.as_str().with_context(|| format!("the new account has no {what}"))?;
             variables.insert(format!("{name}-{what}"), value.to_owned());
         }
     }
-    hub.run(&["account", "disable", &variables["former-id"]], &[0])?;
+    hub.run_cli(&["account", "disable", &variables["former-id"]], &[0])?;
 
     submit_through_accounts(hub, &variables)?;
     Ok(variables)
@@ -342,12 +342,12 @@ fn submit_through_accounts(hub: &Hub<'_>, variables: &BTreeMap<String, String>) 
 }
 
 /// Removes what is specific to this machine from `root`, and packs the rest.
-fn pack_archive(root: &Path, archive: &Path) -> Result<()> {
+fn sanitise_and_pack_archive(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
     replace_in_settings(root, &path, ROOT_PLACEHOLDER)?;
 
     let scratch = root.parent().unwrap_or(root).to_string_lossy();
-    for file in audit::files_below(root)? {
+    for file in audit::list_files_recursively(root)? {
         if is_excluded_from_archive(&file) {
             std::fs::remove_file(&file)?;
         } else {

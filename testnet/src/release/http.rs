@@ -104,16 +104,16 @@ pub(super) struct Session {
 
 impl Session {
     /// Signs in with a link from `cresset console link`.
-    pub(super) fn open(link: &str) -> Result<Self> {
+    pub(super) fn sign_in_with_link(link: &str) -> Result<Self> {
         let link = reqwest::Url::parse(link)?;
         let mut session = Self { port: link.port().context("the link has no port")?, cookie: String::new() };
-        let response = session.call("POST /signin/link", link.query().unwrap_or_default())?;
+        let response = session.send_console_request("POST /signin/link", link.query().unwrap_or_default())?;
         let cookie = response.header("set-cookie").and_then(|cookie| cookie.split(';').next());
         cookie.context("the console refuses the link")?.clone_into(&mut session.cookie);
         Ok(session)
     }
 
-    pub(super) fn call(&self, request: &str, form: &str) -> Result<Response> {
+    pub(super) fn send_console_request(&self, request: &str, form: &str) -> Result<Response> {
         let headers = format!("Origin: http://127.0.0.1\r\nCookie: {}\r\n", self.cookie);
         send_request(connect(self.port)?, request, &headers, form)
     }

@@ -26,11 +26,11 @@ pub(super) fn export_next_scheduled_bundle(network: &mut Network<'_>, n: usize, 
     let position = || std::fs::read(site.directory.join(POSITION)).ok();
     let before = position();
 
-    network.stop(n)?;
+    network.stop_hub(n)?;
     site.append_config(&section.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()))?;
     network.start_stopped_hub(n)?;
     network.wait_for(n, "a scheduled bundle", EXPORT_DEADLINE, |_| Ok((position() != before).then_some(())))?;
-    network.stop(n)?;
+    network.stop_hub(n)?;
     std::fs::rename(root.join(DIRECTORY), root.join(to))?;
 
     std::fs::write(site.config_file(), config)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 use super::transcript::Facts;
-use crate::audit::files_below;
+use crate::audit::list_files_recursively;
 
 /// Field ids of Parquet's `FileMetaData`.
 const SCHEMA: i64 = 2;
@@ -19,7 +19,7 @@ const CONVERTED_TYPE: i64 = 6;
 /// The columns that all files of a table have, with Parquet's numbers for their types, and the rows of the `pinned` tables.
 pub(super) fn collect_facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
     let mut tables: BTreeMap<String, (Facts, i64)> = BTreeMap::new();
-    for file in files_below(lake)?.iter().filter(|file| file.extension().is_some_and(|end| end == "parquet")) {
+    for file in list_files_recursively(lake)?.iter().filter(|file| file.extension().is_some_and(|end| end == "parquet")) {
         let table = file.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
         let footer =
             parse_footer(&std::fs::read(file)?).with_context(|| format!("`{}` is not Parquet", file.display()))?;
@@ -28,7 +28,7 @@ pub(super) fn collect_facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
 
         let (common, rows) = tables.entry(table.into_owned()).or_insert_with(|| (columns.clone(), 0));
         common.retain(|column| columns.contains(column));
-        *rows += footer.number(ROWS).unwrap_or(0);
+        *rows += footer.number_field(ROWS).unwrap_or(0);
     }
 
     let of_table = |(table, (columns, rows)): (String, (Facts, i64))| {
@@ -40,8 +40,8 @@ pub(super) fn collect_facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
 /// Nothing for the root of the schema, which has no type.
 fn describe_column(table: &str, element: &Thrift) -> Option<String> {
     let Thrift::Text(name) = element.field(NAME)? else { return None };
-    let meaning = element.number(CONVERTED_TYPE).map(|converted| format!(" as {converted}")).unwrap_or_default();
-    Some(format!("{table}.{name} type {}{meaning}", element.number(PHYSICAL_TYPE)?))
+    let meaning = element.number_field(CONVERTED_TYPE).map(|converted| format!(" as {converted}")).unwrap_or_default();
+    Some(format!("{table}.{name} type {}{meaning}", element.number_field(PHYSICAL_TYPE)?))
 }
 
 fn parse_footer(file: &[u8]) -> Option<Thrift> {
@@ -63,7 +63,7 @@ impl Thrift {
         if let Self::Struct(fields) = self { fields.get(&id) } else { None }
     }
 
-    fn number(&self, id: i64) -> Option<i64> {
+    fn number_field(&self, id: i64) -> Option<i64> {
         if let Self::Number(number) = self.field(id)? { Some(*number) } else { None }
     }
 

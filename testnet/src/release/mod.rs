@@ -66,10 +66,10 @@ pub(crate) enum ReleaseCommand {
 }
 
 /// Runs a command; `scratch` is a directory that does not exist yet.
-pub(crate) fn run(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
+pub(crate) fn run_release_command(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
     match command {
         ReleaseCommand::Freeze { release, programs } => {
-            freeze(&Programs::from_directory(programs)?, &std::path::absolute(release)?, scratch)
+            freeze_archive_and_transcripts(&Programs::from_directory(programs)?, &std::path::absolute(release)?, scratch)
         }
         ReleaseCommand::Check { release, only, killed } => {
             check_release(&std::path::absolute(release)?, only.as_deref(), *killed, scratch)
@@ -87,17 +87,17 @@ pub(crate) fn list_frozen_releases(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
-fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
+fn freeze_archive_and_transcripts(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
     let recipe = release.with_file_name("recipe");
     std::fs::create_dir_all(release)?;
     std::fs::create_dir_all(scratch)?;
     if workspace::find_archive(release).is_none() {
-        freeze::create_archive(programs, &recipe, release, &scratch.join("network"))?;
+        freeze::generate_release_data_archive(programs, &recipe, release, &scratch.join("network"))?;
     }
     for (name, calls) in load_transcripts(&recipe)? {
         let file = release.join(&name).with_extension(TRANSCRIPT);
         if !file.exists() {
-            let recorded = replay(&calls, programs, release, &scratch.join(&name), false)?;
+            let recorded = replay_transcript(&calls, programs, release, &scratch.join(&name), false)?;
             recorded.check_pinned_paths_exist().with_context(|| name.clone())?;
             std::fs::write(&file, recorded.to_string())?;
             println!("{name}: recorded {} facts of {} calls", recorded.fact_count(), recorded.steps.len());
@@ -109,20 +109,20 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
 /// Replays a release's transcripts with the current programs, and fails if a recorded fact no longer holds. With
 /// `killed`, the hub is first killed repeatedly while it migrates.
 fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
 
     // Corrections name facts that were dropped on purpose, and facts that must hold instead.
     let corrections = std::fs::read_to_string(release.join(CORRECTIONS)).unwrap_or_default();
     let corrections: BTreeSet<&str> = corrections.lines().collect();
 
-    for (name, recorded) in select_transcripts(release, only, &corrections)? {
+    for (name, recorded) in load_corrected_transcripts(release, only, &corrections)? {
         let needs_postgres = recorded.steps.iter().any(|(call, _)| call.starts_with("postgres "));
         if needs_postgres && crate::postgres::find_newest_program_directory().is_none() {
             crate::skip::report_skip_or_fail(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
             continue;
         }
 
-        let replayed = replay(&recorded, &programs, release, &scratch.join(&name), killed)?;
+        let replayed = replay_transcript(&recorded, &programs, release, &scratch.join(&name), killed)?;
         let mut missing = recorded.list_missing_facts(&replayed);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
         check_nothing_is_missing(release, &name, &missing)?;
@@ -132,7 +132,7 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
 }
 
 /// Loads a release's transcripts, or `only` one, with the facts that `corrections` require instead of dropped ones.
-fn select_transcripts(
+fn load_corrected_transcripts(
     release: &Path,
     only: Option<&str>,
     corrections: &BTreeSet<&str>,
@@ -162,7 +162,7 @@ fn check_nothing_is_missing(release: &Path, name: &str, missing: &[String]) -> R
 }
 
 /// Runs a transcript's calls on a fresh copy of the release's files. With `kill`, its migration is interrupted first.
-fn replay(
+fn replay_transcript(
     calls: &Transcript,
     programs: &Programs,
     release: &Path,
@@ -170,10 +170,10 @@ fn replay(
     mut kill: bool,
 ) -> Result<Transcript> {
     let mut workspace = Workspace::unpack(programs, release, directory)?;
-    calls.record(|line, recorded| {
+    calls.rerecord_calls(|line, recorded| {
         // These calls put the store in place.
         if !line.starts_with("postgres ") && !line.starts_with("remove ") && std::mem::take(&mut kill) {
-            println!("killed the hub {} times", workspace.interrupt_migration()?);
+            println!("killed the hub {} times", workspace.kill_repeatedly_during_startup()?);
         }
         run_call_until_settled(&mut workspace, line, recorded).with_context(|| format!("`{line}`"))
     })

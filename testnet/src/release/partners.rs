@@ -121,17 +121,17 @@ impl Server {
             for stream in listener.incoming().flatten() {
                 let server = self.clone();
                 // The hub reports a connection that fails.
-                std::thread::spawn(move || server.serve(stream));
+                std::thread::spawn(move || server.serve_proxied_request(stream));
             }
         });
     }
 
-    fn serve(&self, mut stream: TcpStream) -> Result<()> {
+    fn serve_proxied_request(&self, mut stream: TcpStream) -> Result<()> {
         read_request(&mut BufReader::new(&stream))?;
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
         let mut tls = BufReader::new(StreamOwned::new(ServerConnection::new(self.tls.clone())?, stream));
         let (target, body) = read_request(&mut tls)?;
-        let (status, answer) = self.build_response(&target, &body);
+        let (status, answer) = self.record_and_answer_request(&target, &body);
         let head = format!(
             "HTTP/1.1 {status} \r\nConnection: close\r\nContent-Length: {}\r\nX-TAXII-Date-Added-Last: {ADDED}\r\n\r\n",
             answer.len()
@@ -141,7 +141,7 @@ impl Server {
         Ok(tls.get_mut().flush()?)
     }
 
-    fn build_response(&self, target: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    fn record_and_answer_request(&self, target: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let path = target.split('?').next().unwrap_or_default();
         if path.ends_with("/_bulk") {
             return (200, self.handle_bulk_request(path, body));

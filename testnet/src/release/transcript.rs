@@ -29,7 +29,7 @@ impl Transcript {
     }
 
     /// Re-records the calls. `observe` gets each call with its previous facts, and returns the new ones.
-    pub(super) fn record(&self, mut observe: impl FnMut(&str, &Facts) -> Result<Facts>) -> Result<Self> {
+    pub(super) fn rerecord_calls(&self, mut observe: impl FnMut(&str, &Facts) -> Result<Facts>) -> Result<Self> {
         let steps = self.steps.iter().map(|(call, facts)| Ok((call.clone(), observe(call, facts)?)));
         Ok(Self { steps: steps.collect::<Result<_>>()? })
     }

@@ -54,7 +54,7 @@ pub(crate) struct UnpackedRelease {
 
 impl UnpackedRelease {
     /// Unpacks the archive of a release's directory into `root`.
-    pub(crate) fn create(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
+    pub(crate) fn unpack_and_configure(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
         std::fs::create_dir_all(root)?;
         let archive = find_archive(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
         run_expecting_exit_codes(
@@ -65,7 +65,7 @@ impl UnpackedRelease {
 
         // At the time of freezing, no roster, certificate or key has expired.
         let frozen: FrozenReleaseManifest = serde_json::from_slice(&std::fs::read(root.join(MANIFEST))?)?;
-        let clock = ShiftedClock::create(root)?.for_all_programs();
+        let clock = ShiftedClock::create(root)?.enable_for_all_programs();
         clock.set_to(frozen.time)?;
         let mut programs = programs.clone();
         programs.clock = Some(clock);
@@ -139,7 +139,7 @@ impl Workspace {
 
     /// A fresh copy of a release, with its first hub and the servers that this hub's connectors call.
     pub(super) fn unpack(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
-        let UnpackedRelease { topology, programs, frozen } = UnpackedRelease::create(programs, release, root)?;
+        let UnpackedRelease { topology, programs, frozen } = UnpackedRelease::unpack_and_configure(programs, release, root)?;
         let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
         let has_connectors = root.join(partners::CONNECTORS).exists();
         let partners =
@@ -147,7 +147,7 @@ impl Workspace {
         Ok(Self::new(programs, root, site, frozen, partners))
     }
 
-    pub(super) fn partners(&self) -> Result<&MockConnectorServers> {
+    pub(super) fn mock_servers(&self) -> Result<&MockConnectorServers> {
         self.partners.as_ref().context("this release has no connectors")
     }
 
@@ -174,12 +174,12 @@ impl Workspace {
     }
 
     /// Starts the hub, and waits until it answers; with `signing`, until it may also sign.
-    pub(super) fn start(&mut self, signing: bool) -> Result<()> {
+    pub(super) fn start_hub(&mut self, signing: bool) -> Result<()> {
         let hub = Hub::new(&self.programs, &self.site);
         let mut daemon = self.spawn_hub()?;
         let started = poll_until_some("the hub to start", START_DEADLINE, || match daemon.exit_status()? {
             Some(_) => Ok(Some(false)),
-            None => Ok((hub.status()?.gate == "open" || !signing).then_some(true)),
+            None => Ok((hub.fetch_status()?.gate == "open" || !signing).then_some(true)),
         });
         if !started.with_context(|| describe_failure(&self.site, "does not start"))? {
             bail!("{}", describe_failure(&self.site, "has ended"));
@@ -190,7 +190,7 @@ impl Workspace {
 
     /// Kills the starting hub a little later each time, until [`KILLS_WHILE_SERVING`] kills have landed while it
     /// serves and indexes. Returns the number of kills.
-    pub(super) fn interrupt_migration(&self) -> Result<usize> {
+    pub(super) fn kill_repeatedly_during_startup(&self) -> Result<usize> {
         let mut lifetime = FIRST_KILL;
         let mut kills = 0;
         let mut while_serving = 0;
@@ -223,7 +223,7 @@ impl Workspace {
         Daemon::start(&mut command, &self.site.log_file())
     }
 
-    pub(super) fn stop(&mut self) -> Result<()> {
+    pub(super) fn stop_hub(&mut self) -> Result<()> {
         self.daemon.take().context("the hub is not running")?.stop()
     }
 }
@@ -235,7 +235,7 @@ pub(super) fn find_archive(release: &Path) -> Option<PathBuf> {
 
 /// Replaces a text in the files below a directory that hold absolute paths: TOML files, and the audit export's position.
 pub(super) fn replace_in_settings(root: &Path, from: &str, to: &str) -> Result<()> {
-    for file in crate::audit::files_below(root)? {
+    for file in crate::audit::list_files_recursively(root)? {
         if file.extension().is_some_and(|extension| extension == "toml") || file.ends_with(increments::POSITION) {
             std::fs::write(&file, std::fs::read_to_string(&file)?.replace(from, to))?;
         }

@@ -39,7 +39,7 @@ const TUS_CLIENT: &str = include_str!("../../clients/tus_uploads.py");
 /// Sends an attachment of `mib` MiB between two hubs through crashes, then withdraws it. Needs three times `mib` of
 /// disk space.
 pub(crate) fn run_attachment_scenario(directory: &Path, mib: u64) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
@@ -47,13 +47,13 @@ pub(crate) fn run_attachment_scenario(directory: &Path, mib: u64) -> Result<()> 
     throttle_transfers(&topology, mib)?;
     let mut network = Network::start_connected(&programs, &topology)?;
 
-    let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
+    let recording = SparseTestFile::create(directory.join("recording.h5"), mib)?;
     let id = story.run_step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
-        publish_recording(&mut network, &recording)
+        publish_recording_and_check_manifest(&mut network, &recording)
     })?;
 
     let mut scenario = AttachmentScenario { story: &story, network, directory, consortium, recording, id };
-    run_steps(&story, &programs, &mut scenario)?;
+    run_fetch_and_withdrawal_steps(&story, &programs, &mut scenario)?;
     scenario.network.stop_all()
 }
 
@@ -64,7 +64,7 @@ fn throttle_transfers(topology: &Topology, mib: u64) -> Result<()> {
 }
 
 /// Publishes the recording, checks that the receiver gets only its manifest, and returns its id.
-fn publish_recording(network: &mut Network<'_>, recording: &SparseTestFile) -> Result<String> {
+fn publish_recording_and_check_manifest(network: &mut Network<'_>, recording: &SparseTestFile) -> Result<String> {
     let id = recording.publish(network.hub(ORIGIN), &network.hub(RECEIVER).site.country)?;
     let manifest = wait_for_manifest(network, RECEIVER, &id)?;
     ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
@@ -72,21 +72,21 @@ fn publish_recording(network: &mut Network<'_>, recording: &SparseTestFile) -> R
 }
 
 /// Follows the published recording from its first fetch to its withdrawal.
-fn run_steps(story: &StepReporter, programs: &Programs, scenario: &mut AttachmentScenario<'_>) -> Result<()> {
-    story.run_step("Austria is killed while Estonia fetches it", || scenario.check_transfer_survives_kill(ORIGIN))?;
+fn run_fetch_and_withdrawal_steps(story: &StepReporter, programs: &Programs, scenario: &mut AttachmentScenario<'_>) -> Result<()> {
+    story.run_step("Austria is killed while Estonia fetches it", || scenario.test_transfer_survives_kill(ORIGIN))?;
     story.run_step("Estonia saves it, beginning with a part from an earlier attempt", || {
-        scenario.check_save_and_drop()
+        scenario.test_resumed_save_and_drop()
     })?;
     story
-        .run_step("Estonia is killed while it fetches it again", || scenario.check_transfer_survives_kill(RECEIVER))?;
-    story.run_step("curl resumes a download", || scenario.check_curl_resumes_download())?;
+        .run_step("Estonia is killed while it fetches it again", || scenario.test_transfer_survives_kill(RECEIVER))?;
+    story.run_step("curl resumes a download", || scenario.test_curl_resumes_download())?;
 
-    story.run_step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_secrecy())?;
-    story.run_step("The auditor sees the fetch", || scenario.check_audit_shows_fetch(programs))?;
-    story.run_step("Both make a backup, and Austria withdraws it", || scenario.check_withdrawal_deletes_content())?;
-    story.run_step("A tus client resumes an upload after Austria is killed", || scenario.check_tus_resumes_upload())?;
+    story.run_step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_attachment_has_not_leaked())?;
+    story.run_step("The auditor sees the fetch", || scenario.test_audit_shows_fetch(programs))?;
+    story.run_step("Both make a backup, and Austria withdraws it", || scenario.test_withdrawal_deletes_content())?;
+    story.run_step("A tus client resumes an upload after Austria is killed", || scenario.test_tus_resumes_upload())?;
     story.run_step("Austria's earlier backup does not bring the recording back", || {
-        scenario.check_restore_keeps_withdrawal()
+        scenario.test_restore_keeps_withdrawal()
     })
 }
 
@@ -101,18 +101,18 @@ struct AttachmentScenario<'a> {
 
 impl AttachmentScenario<'_> {
     /// Kills `victim` in mid-transfer, and uses the other hub's metrics to check that the transfer resumes.
-    fn check_transfer_survives_kill(&mut self, victim: usize) -> Result<()> {
+    fn test_transfer_survives_kill(&mut self, victim: usize) -> Result<()> {
         let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
         let site = self.network.hub(witness).site;
         let size = self.recording.bytes;
         let bytes_before = figures::read_metric(site, metric)?;
         let bytes_transferred = || anyhow::Ok((figures::read_metric(site, metric)? - bytes_before) as u64);
 
-        self.network.hub(RECEIVER).run(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
+        self.network.hub(RECEIVER).run_cli(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
         poll_until_some("half of the content to pass", DEADLINE, || {
             Ok((bytes_transferred()? >= size / 2).then_some(()))
         })?;
-        self.network.kill(victim)?;
+        self.network.kill_hub(victim)?;
         let bytes_at_kill = bytes_transferred()?;
         ensure!(bytes_at_kill < size, "the transfer had ended before the kill");
 
@@ -144,7 +144,7 @@ impl AttachmentScenario<'_> {
         Ok(())
     }
 
-    fn check_save_and_drop(&self) -> Result<()> {
+    fn test_resumed_save_and_drop(&self) -> Result<()> {
         let hub = self.network.hub(RECEIVER);
         let out = self.download_path();
         let mut part = File::create(self.directory.join(format!("{}.part", self.id)))?;
@@ -160,14 +160,14 @@ impl AttachmentScenario<'_> {
         run_program(&mut get, &[1])?;
 
         self.recording.verify_and_delete_copy(&out)?;
-        hub.run(&["attachment", "drop", &self.id], &[0])?;
+        hub.run_cli(&["attachment", "drop", &self.id], &[0])?;
         check_attachment_file_is_absent(&hub.site.data_directory(), &self.id)
     }
 
     /// Checks that plain curl can resume an interrupted download of a large file from the hub's HTTPS API. Fetches
     /// the first third, then the rest, and compares the result with the original. Without curl, reports the missing
     /// tool instead.
-    fn check_curl_resumes_download(&self) -> Result<()> {
+    fn test_curl_resumes_download(&self) -> Result<()> {
         if Command::new("curl").arg("--version").output().is_err() {
             return report_skip_or_fail("resuming a download", "curl", "curl");
         }
@@ -196,11 +196,11 @@ impl AttachmentScenario<'_> {
         Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
     }
 
-    fn check_secrecy(&mut self) -> Result<()> {
-        self.network.wait_until_equal()?;
+    fn check_attachment_has_not_leaked(&mut self) -> Result<()> {
+        self.network.wait_until_synchronised()?;
         let outsider = self.network.hub(OUTSIDER);
         ensure!(find_list_entry(outsider, &self.id)?.is_none(), "it lists the attachment");
-        outsider.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
+        outsider.run_cli(&["attachment", "get", &self.id], &[NOT_FOUND])?;
         check_attachment_file_is_absent(&outsider.site.data_directory(), &self.id)?;
 
         ensure!(
@@ -214,10 +214,10 @@ impl AttachmentScenario<'_> {
         Ok(())
     }
 
-    fn check_audit_shows_fetch(&mut self, programs: &Programs) -> Result<()> {
+    fn test_audit_shows_fetch(&mut self, programs: &Programs) -> Result<()> {
         let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
-        self.network.wait_until_equal()?;
-        self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+        self.network.wait_until_synchronised()?;
+        self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export_bundle(bundle).map(drop))?;
 
         let journey = audit::run_query(programs, &bundles, &self.consortium, &["journey", &self.id])?;
         journey.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
@@ -226,7 +226,7 @@ impl AttachmentScenario<'_> {
         Ok(())
     }
 
-    fn check_withdrawal_deletes_content(&mut self) -> Result<()> {
+    fn test_withdrawal_deletes_content(&mut self) -> Result<()> {
         [ORIGIN, RECEIVER].into_iter().try_for_each(|n| self.network.hub(n).backup(&self.backup_path(n)))?;
         ensure!(
             check_attachment_file_is_absent(&self.backup_path(ORIGIN), &self.id).is_err(),
@@ -237,7 +237,7 @@ impl AttachmentScenario<'_> {
         for n in [ORIGIN, RECEIVER] {
             destroy_copy_once_withdrawn(&mut self.network, n, &self.id)?;
             let hub = self.network.hub(n);
-            hub.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
+            hub.run_cli(&["attachment", "get", &self.id], &[NOT_FOUND])?;
             for directory in [hub.site.data_directory(), self.backup_path(n)] {
                 poll_until_some("the file to be deleted", DEADLINE, || {
                     check_attachment_file_is_absent(&directory, &self.id).map(Some)
@@ -249,7 +249,7 @@ impl AttachmentScenario<'_> {
 
     /// Uploads half of a file with tus, the protocol for resumable uploads, and kills the hub. Checks that the
     /// upload then resumes and arrives intact.
-    fn check_tus_resumes_upload(&mut self) -> Result<()> {
+    fn test_tus_resumes_upload(&mut self) -> Result<()> {
         // The client is the Python library tuspy, which may not be installed.
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
             return report_skip_or_fail("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
@@ -257,7 +257,7 @@ impl AttachmentScenario<'_> {
 
         let origin = self.network.hub(ORIGIN);
         // An earlier step withdrew the first test file, and the hub refuses withdrawn content. So make this one longer.
-        let recording = SparseTestFile::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
+        let recording = SparseTestFile::create(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
         let client = Client::create_default_account(&origin)?;
 
         // Without a URL to resume, the client stops halfway and prints where.
@@ -269,7 +269,7 @@ impl AttachmentScenario<'_> {
         ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
 
         // Crash the hub, and send the second half.
-        self.network.kill(ORIGIN)?;
+        self.network.kill_hub(ORIGIN)?;
         self.network.start_stopped_hub(ORIGIN)?;
         self.network.wait_until_connected()?;
         self.run_tus_client(&python, &client, &recording.path, &[url, offset])?;
@@ -277,7 +277,7 @@ impl AttachmentScenario<'_> {
 
         // The upload's URL ends in the id under which the receiving hub must have the file.
         let id = url.rsplit('/').next().unwrap_or_default();
-        self.check_received_copy(id, &recording)
+        self.download_and_verify_copy(id, &recording)
     }
 
     /// Uploads `file` at the origin for the receiver, and returns what the client printed.
@@ -290,7 +290,7 @@ impl AttachmentScenario<'_> {
     }
 
     /// Downloads an attachment at the receiver, and compares it with `recording`.
-    fn check_received_copy(&mut self, id: &str, recording: &SparseTestFile) -> Result<()> {
+    fn download_and_verify_copy(&mut self, id: &str, recording: &SparseTestFile) -> Result<()> {
         let receiver = self.network.hub(RECEIVER);
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
         run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.download_path()), &[0])?;
@@ -298,10 +298,10 @@ impl AttachmentScenario<'_> {
     }
 
     /// Restores the origin with all peers stopped, so that it cannot learn of the withdrawal from them.
-    fn check_restore_keeps_withdrawal(&mut self) -> Result<()> {
+    fn test_restore_keeps_withdrawal(&mut self) -> Result<()> {
         let hub = self.network.hub(ORIGIN);
         self.network.stop_all()?;
-        disk::remove(&hub.site.data_directory())?;
+        disk::remove_directory(&hub.site.data_directory())?;
         run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup_path(ORIGIN)), &[0])?;
         self.network.start_stopped_hub(ORIGIN)?;
 

@@ -29,7 +29,7 @@ const SECOND_USER: u32 = 65_534;
 
 /// Takes two hubs through an operator's daily tasks.
 pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
@@ -39,16 +39,16 @@ pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
     let mut network = Network::start_connected(&programs, &topology)?;
 
     story.run_step("A delayed publish survives a restart and is cancelled", || {
-        check_cancelled_publish(&mut network, directory)
+        test_cancelling_delayed_publish(&mut network, directory)
     })?;
     story
-        .run_step("Luxembourg releases one event and drops another", || check_review_queue(&mut network, directory))?;
+        .run_step("Luxembourg releases one event and drops another", || test_review_release_and_drop(&mut network, directory))?;
     story.run_step("An approved plan is published unchanged or not at all", || {
-        check_approved_plan(network.hub(AUSTRIA), directory)
+        test_plan_approval_and_publishing(network.hub(AUSTRIA), directory)
     })?;
-    story.run_step("An unlabelled event gets its label", || check_labelling(&mut network, directory))?;
+    story.run_step("An unlabelled event gets its label", || test_labelling_of_held_event(&mut network, directory))?;
     story
-        .run_step("Luxembourg leaves, and its disk holds no title or value", || check_departure(&network, directory))?;
+        .run_step("Luxembourg leaves, and its disk holds no title or value", || test_leaving_removes_received_events(&network, directory))?;
     network.stop_all()
 }
 
@@ -73,20 +73,20 @@ fn check_no_plaintext(hub: Hub<'_>, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn check_departure(network: &Network<'_>, directory: &Path) -> Result<()> {
+fn test_leaving_removes_received_events(network: &Network<'_>, directory: &Path) -> Result<()> {
     let hub = network.hub(LUXEMBOURG);
     let departure = directory.join("departure");
-    hub.run(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path_to_str(&departure)?], &[0])?;
+    hub.run_cli(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path_to_str(&departure)?], &[0])?;
     ensure!(hub.fetch_object(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
     ["released", "unlabelled"].into_iter().try_for_each(|name| check_no_plaintext(hub, name))
 }
 
-fn check_cancelled_publish(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_cancelling_delayed_publish(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "taken-back")?;
     let published = run_json(network.hub(AUSTRIA), &["publish", path_to_str(&file)?, "--hold", "24h"], PENDING)?;
     let id = published["hold"]["id"].to_string();
 
-    network.stop(AUSTRIA)?;
+    network.stop_hub(AUSTRIA)?;
     network.start_stopped_hub(AUSTRIA)?;
     let waiting = run_json(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
     ensure!(waiting["holds"][0]["objects"][0]["uuid"] == uuid.as_str(), "the restart lost it: {waiting}");
@@ -97,13 +97,13 @@ fn check_cancelled_publish(network: &mut Network<'_>, directory: &Path) -> Resul
 }
 
 /// Checks that Luxembourg serves a received event only if an operator releases it from the review queue.
-fn check_review_queue(network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    check_review_decision(network, directory, "released", "release")?;
-    check_review_decision(network, directory, "dropped", "drop")
+fn test_review_release_and_drop(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    test_review_decision(network, directory, "released", "release")?;
+    test_review_decision(network, directory, "dropped", "drop")
 }
 
 /// Sends the event `name` into Luxembourg's review queue, and checks the effect of `decision` on it.
-fn check_review_decision(network: &mut Network<'_>, directory: &Path, name: &str, decision: &str) -> Result<()> {
+fn test_review_decision(network: &mut Network<'_>, directory: &Path, name: &str, decision: &str) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, name)?;
     run_json(network.hub(AUSTRIA), &["publish", path_to_str(&file)?, "--hold", "1s"], PENDING)?;
     let id = wait_for_review_case(network, &uuid)?;
@@ -128,7 +128,7 @@ fn wait_for_review_case(network: &mut Network<'_>, uuid: &str) -> Result<String>
 }
 
 /// Checks that a second user can approve a plan, and that the plan publishes only the file that it was made for.
-fn check_approved_plan(hub: Hub<'_>, directory: &Path) -> Result<()> {
+fn test_plan_approval_and_publishing(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "planned")?;
     let (_, other_file) = fixture::write_small(directory, "not-planned")?;
     let plan = directory.join("event.plan");
@@ -175,7 +175,7 @@ fn approve_as_second_user(hub: Hub<'_>, directory: &Path, files: &[&str]) -> Res
     run_program(approve.args(files), &[0]).map(drop)
 }
 
-fn check_labelling(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_labelling_of_held_event(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let hub = network.hub(AUSTRIA);
     let (uuid, mut event) = fixture::small("unlabelled");
     event["Event"]["Tag"] = json!([]);
@@ -201,7 +201,7 @@ fn check_labelling(network: &mut Network<'_>, directory: &Path) -> Result<()> {
 /// Runs a command, checks its exit code, and parses its JSON output.
 fn run_json(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
     let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
-    let output = hub.run(&arguments, &[code])?;
+    let output = hub.run_cli(&arguments, &[code])?;
     serde_json::from_slice(&output.stdout).context("invalid JSON output")
 }
 

@@ -24,11 +24,11 @@ const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 /// An audience key serves one day and is kept for seven more.
 const DAYS_UNTIL_EXPIRY: i64 = 9;
 
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_disk_loss_scenario(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     let programs = Programs::locate()?;
     println!("Disk loss, with ML-DSA keys on the token.");
-    run_recovery_drills(&story, programs.clone(), &directory.join("native"))?;
+    set_up_and_run_drills(&story, programs.clone(), &directory.join("native"))?;
 
     let softhsm = std::env::var_os("CRESSET_SOFTHSM").map_or_else(|| PathBuf::from(SOFTHSM), PathBuf::from);
     if !softhsm.is_file() {
@@ -37,11 +37,11 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Disk loss, with ML-DSA keys in files that SoftHSM wraps.");
     let mut programs = programs;
     programs.softtoken = Some(softhsm);
-    run_recovery_drills(&story, programs, &directory.join("wrapped"))
+    set_up_and_run_drills(&story, programs, &directory.join("wrapped"))
 }
 
 /// Runs every recovery drill on the token that `programs` is configured with.
-fn run_recovery_drills(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
+fn set_up_and_run_drills(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
@@ -63,18 +63,18 @@ fn run_recovery_drills(story: &StepReporter, mut programs: Programs, directory: 
 
 /// Takes Austria through each kind of loss, and through the recovery from it.
 fn run_drills(story: &StepReporter, scenario: &mut DiskLossScenario<'_>, clock: &ShiftedClock) -> Result<()> {
-    story.run_step("The disk is lost; the backup brings everything back", || scenario.check_restore_from_backup())?;
+    story.run_step("The disk is lost; the backup brings everything back", || scenario.test_restore_from_backup())?;
     story.run_step("Keys are renewed after the backup, then the disk is lost", || {
-        scenario.check_restore_after_renewal()
+        scenario.test_restore_after_renewal()
     })?;
     story.run_step("There is no backup: recovery file and supplement bring the hub back", || {
-        scenario.check_recovery_without_backup()
+        scenario.test_recovery_without_backup()
     })?;
     story.run_step("Audience keys expire; a hub that was away misses nothing", || {
-        scenario.check_audience_keys_expire(clock)
+        scenario.test_audience_keys_expire(clock)
     })?;
     story.run_step("The data keys are lost: the hub reports it, and recovers objects from its peers", || {
-        scenario.check_loss_of_data_keys()
+        scenario.test_loss_of_data_keys()
     })
 }
 
@@ -98,11 +98,11 @@ struct DiskLossScenario<'a> {
 }
 
 impl<'a> DiskLossScenario<'a> {
-    fn check_restore_from_backup(&mut self) -> Result<()> {
-        let later = self.publish(AUSTRIA, "after the backup")?;
+    fn test_restore_from_backup(&mut self) -> Result<()> {
+        let later = self.publish_small_event(AUSTRIA, "after the backup")?;
         self.wait_for_event(LUXEMBOURG, &later)?;
         self.kill_hub_and_delete_data()?;
-        self.restore()?;
+        self.restore_from_backup()?;
         self.start_austria_and_await_peers()?;
         self.holdings.check_unchanged(self.austria())?;
         self.wait_for_event(AUSTRIA, &later)?;
@@ -111,7 +111,7 @@ impl<'a> DiskLossScenario<'a> {
 
     /// Renews Austria's keys after its backup, destroys its disk, and checks that the hub comes back with all its
     /// state.
-    fn check_restore_after_renewal(&mut self) -> Result<()> {
+    fn test_restore_after_renewal(&mut self) -> Result<()> {
         let site = self.austria().site;
         let programs = self.programs;
         let topology = self.topology;
@@ -119,16 +119,16 @@ impl<'a> DiskLossScenario<'a> {
         self.austria().request_key_renewal("log,encryption,authentication", &request)?;
         let chain = founding::add_renewed_keys(programs, topology, &self.consortium, 2, &request, "5s")?;
         self.austria().import_roster(&chain)?;
-        self.wait_until_old_keys_are_destroyed()?;
+        self.publish_until_old_keys_destroyed()?;
 
-        let received = self.publish(LUXEMBOURG, "to the new encryption key")?;
-        self.network.wait_until_equal()?;
+        let received = self.publish_small_event(LUXEMBOURG, "to the new encryption key")?;
+        self.network.wait_until_synchronised()?;
 
         // The backup is older than the new keys, so `recover` must follow the restore.
         self.kill_hub_and_delete_data()?;
-        self.restore()?;
+        self.restore_from_backup()?;
         founding::reissue_welcome_bundle(programs, topology, &self.consortium, 2, site, &request)?;
-        self.recover()?;
+        self.recover_with_recovery_key()?;
         self.start_austria_and_await_peers()?;
 
         self.holdings.check_unchanged(self.austria())?;
@@ -137,7 +137,7 @@ impl<'a> DiskLossScenario<'a> {
     }
 
     /// Publishes until Austria has destroyed its old keys: the log key rotates only with a signature.
-    fn wait_until_old_keys_are_destroyed(&mut self) -> Result<()> {
+    fn publish_until_old_keys_destroyed(&mut self) -> Result<()> {
         let mut round = 0;
         self.network.wait_for(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
             round += 1;
@@ -148,10 +148,10 @@ impl<'a> DiskLossScenario<'a> {
         })
     }
 
-    fn check_recovery_without_backup(&mut self) -> Result<()> {
-        self.network.wait_until_equal()?;
+    fn test_recovery_without_backup(&mut self) -> Result<()> {
+        self.network.wait_until_synchronised()?;
         self.kill_hub_and_delete_data()?;
-        self.recover()?;
+        self.recover_with_recovery_key()?;
         self.start_austria_and_await_peers()?;
         // The log has only the digest of the national policy.
         holdings::adopt_policy(self.austria(), &self.topology.root)?;
@@ -159,24 +159,24 @@ impl<'a> DiskLossScenario<'a> {
         self.exchange_events("recovered")
     }
 
-    fn check_audience_keys_expire(&mut self, clock: &ShiftedClock) -> Result<()> {
+    fn test_audience_keys_expire(&mut self, clock: &ShiftedClock) -> Result<()> {
         let keys_of_others =
             |hub: Hub<'_>| run_json(hub, &["leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         ensure!(keys_of_others(self.austria())? > Some(0), "Austria has no audience key of Luxembourg");
 
-        self.network.stop(AUSTRIA)?;
+        self.network.stop_hub(AUSTRIA)?;
         // Under the key that Austria already has.
-        let missed = self.publish(LUXEMBOURG, "while Austria is away")?;
-        clock.set_ahead(DAYS_UNTIL_EXPIRY)?;
+        let missed = self.publish_small_event(LUXEMBOURG, "while Austria is away")?;
+        clock.set_offset_days(DAYS_UNTIL_EXPIRY)?;
         // A new head tells Austria that Luxembourg has stopped using the old keys; it comes with one new key.
-        self.publish(LUXEMBOURG, "nine days later")?;
+        self.publish_small_event(LUXEMBOURG, "nine days later")?;
         self.start_austria_and_await_peers()?;
         self.wait_for_event(AUSTRIA, &missed)?;
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
 
         // Key expiry is checked at start-up and then once a minute, so restart to avoid waiting.
-        self.network.stop(AUSTRIA)?;
+        self.network.stop_hub(AUSTRIA)?;
         self.start_austria_and_await_peers()?;
         self.network.wait_for(AUSTRIA, "old keys to be destroyed", DEADLINE, |hub| {
             Ok((keys_of_others(hub)? == Some(1)).then_some(()))
@@ -185,13 +185,13 @@ impl<'a> DiskLossScenario<'a> {
 
     /// Deletes Austria's data keys, and checks that the hub reports the loss and can read every object again after
     /// a repair.
-    fn check_loss_of_data_keys(&mut self) -> Result<()> {
+    fn test_loss_of_data_keys(&mut self) -> Result<()> {
         let hub = self.austria();
         let (_, event) = fixture::small("recovered at LU");
         let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?;
 
-        self.network.stop(AUSTRIA)?;
-        disk::remove(&hub.site.data_directory().join("erase"))?;
+        self.network.stop_hub(AUSTRIA)?;
+        disk::remove_directory(&hub.site.data_directory().join("erase"))?;
         self.start_austria_and_await_peers()?;
 
         let lost = self.check_key_loss_is_reported(value)?;
@@ -204,7 +204,7 @@ impl<'a> DiskLossScenario<'a> {
     fn check_key_loss_is_reported(&self, value: &str) -> Result<Option<u64>> {
         let hub = self.austria();
         let lost = run_json(hub, &["status"], 0)?["unreadable_objects"].as_u64();
-        ensure!(lost == Some(hub.status()?.objects), "status counts {lost:?} unreadable objects");
+        ensure!(lost == Some(hub.fetch_status()?.objects), "status counts {lost:?} unreadable objects");
         ensure!(
             run_json(hub, &["search", value], INTEGRITY)?["unreadable_objects"].as_u64() == lost,
             "search hides the loss"
@@ -222,7 +222,7 @@ impl<'a> DiskLossScenario<'a> {
     /// Runs a repair, which must count `lost` objects too, and waits until all are readable again.
     fn repair_unreadable_objects(&mut self, lost: Option<u64>) -> Result<()> {
         let hub = self.austria();
-        self.network.stop(AUSTRIA)?;
+        self.network.stop_hub(AUSTRIA)?;
         let repair = run_json(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
         ensure!(repair["unreadable_objects"].as_u64() == lost, "the repair says {repair}");
         self.start_austria_and_await_peers()?;
@@ -244,17 +244,17 @@ impl<'a> DiskLossScenario<'a> {
     }
 
     fn kill_hub_and_delete_data(&mut self) -> Result<()> {
-        self.network.kill(AUSTRIA)?;
-        disk::remove(&self.austria().site.data_directory())
+        self.network.kill_hub(AUSTRIA)?;
+        disk::remove_directory(&self.austria().site.data_directory())
     }
 
-    fn restore(&self) -> Result<()> {
+    fn restore_from_backup(&self) -> Result<()> {
         self.austria()
-            .run(&["restore", path_to_str(&self.backup_path())?, "--consortium", &self.consortium], &[0])
+            .run_cli(&["restore", path_to_str(&self.backup_path())?, "--consortium", &self.consortium], &[0])
             .map(drop)
     }
 
-    fn recover(&self) -> Result<()> {
+    fn recover_with_recovery_key(&self) -> Result<()> {
         let file = |name: &str| self.austria().site.directory.join(name);
         let key = file("recovery.key");
         let supplement = file("recovery.supplement");
@@ -268,7 +268,7 @@ impl<'a> DiskLossScenario<'a> {
             path_to_str(&welcome)?,
         ];
         // Pending: the private openings of the last minutes are in no backup.
-        self.austria().run(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
+        self.austria().run_cli(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
     }
 
     fn start_austria_and_await_peers(&mut self) -> Result<()> {
@@ -277,7 +277,7 @@ impl<'a> DiskLossScenario<'a> {
     }
 
     /// Publishes a small event and gives its UUID.
-    fn publish(&self, hub: usize, name: &str) -> Result<String> {
+    fn publish_small_event(&self, hub: usize, name: &str) -> Result<String> {
         let (uuid, file) = fixture::write_small(&self.topology.root, name)?;
         self.network.hub(hub).publish(&file, &["--lane", "urgent"]).map(|_| uuid)
     }
@@ -288,8 +288,8 @@ impl<'a> DiskLossScenario<'a> {
 
     /// Austria signs and decrypts: an event goes each way.
     fn exchange_events(&mut self, name: &str) -> Result<()> {
-        let sent = self.publish(AUSTRIA, &format!("{name} at AT"))?;
-        let received = self.publish(LUXEMBOURG, &format!("{name} at LU"))?;
+        let sent = self.publish_small_event(AUSTRIA, &format!("{name} at AT"))?;
+        let received = self.publish_small_event(LUXEMBOURG, &format!("{name} at LU"))?;
         self.wait_for_event(LUXEMBOURG, &sent)?;
         self.wait_for_event(AUSTRIA, &received)
     }

@@ -34,8 +34,8 @@ const PHONE: &str = "+352 555 0100";
 /// End-to-end test of an urgent warning. Sets up three hubs with mail and chat notifications, then follows one
 /// alert from Estonia to Austria and on to the CSIRTs network (the EU's incident response teams), and audits its
 /// times.
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_early_warning_scenario(directory: &Path) -> Result<()> {
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
 
     // The test needs a local mail server, which may not be installed.
@@ -51,7 +51,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     // Local servers stand in for the mail and chat systems. The hubs must know them before they start.
     let chat = runtime.block_on(Webhook::start(directory))?;
     let sender_chat = runtime.block_on(Webhook::start(directory))?;
-    add_channels(&topology, &mail, &chat, &sender_chat)?;
+    add_notification_channels(&topology, &mail, &chat, &sender_chat)?;
     let network = Network::start_connected(&programs, &topology)?;
 
     // The steps share this state. `alert` is filled in once the alert is sent.
@@ -65,41 +65,41 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         directory,
         alert: String::new(),
     };
-    run_steps(&mut scenario, &programs, &consortium)?;
+    run_alert_steps(&mut scenario, &programs, &consortium)?;
     scenario.network.stop_all()
 }
 
 /// Gives Austria channels that announce alerts, and Estonia one that announces overdue acknowledgements.
-fn add_channels(topology: &Topology, mail: &SmtpServer, chat: &Webhook, sender_chat: &Webhook) -> Result<()> {
-    let server = mail.notify_settings();
+fn add_notification_channels(topology: &Topology, mail: &SmtpServer, chat: &Webhook, sender_chat: &Webhook) -> Result<()> {
+    let server = mail.format_notification_config();
     let austria = &topology.hubs[AUSTRIA];
     austria.add_notification_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
-    austria.add_notification_channel("chat", &chat.notify_settings())?;
+    austria.add_notification_channel("chat", &chat.format_notification_config())?;
     austria.add_notification_channel(
         "csirts-network",
         &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"),
     )?;
 
-    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.notify_settings());
+    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.format_notification_config());
     topology.hubs[ESTONIA].add_notification_channel("chat", &overdue)
 }
 
 /// Follows the alert from its sending to the audit.
-fn run_steps(scenario: &mut EarlyWarningScenario<'_>, programs: &Programs, consortium: &str) -> Result<()> {
+fn run_alert_steps(scenario: &mut EarlyWarningScenario<'_>, programs: &Programs, consortium: &str) -> Result<()> {
     let story = scenario.story;
     story.run_step("Austria tests its channels, and Luxembourg states its duty contact", || {
-        scenario.prepare_channels_and_contact()
+        scenario.test_channels_and_publish_contact()
     })?;
     story
-        .run_step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.check_alert_notifies())?;
-    story.run_step("Austria acknowledges, and Estonia sees it", || scenario.check_acknowledgement())?;
+        .run_step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.send_alert_and_check_notifications())?;
+    story.run_step("Austria acknowledges, and Estonia sees it", || scenario.acknowledge_alert_and_await_receipt())?;
     story.run_step("Luxembourg does not: Estonia is told whom to call", || scenario.check_escalation())?;
 
     story.run_step("Austria warns the CSIRTs network while its mail server is down", || {
-        scenario.check_mail_outage_is_reported()
+        scenario.test_mail_outage_is_reported()
     })?;
     story
-        .run_step("The warning survives a crash of the hub, and arrives", || scenario.check_warning_survives_crash())?;
+        .run_step("The warning survives a crash of the hub, and arrives", || scenario.test_warning_survives_crash())?;
     story.run_step("The audit report shows the times", || scenario.check_audit_timeline(programs, consortium))
 }
 
@@ -117,20 +117,20 @@ struct EarlyWarningScenario<'a> {
 }
 
 impl EarlyWarningScenario<'_> {
-    fn prepare_channels_and_contact(&self) -> Result<()> {
+    fn test_channels_and_publish_contact(&self) -> Result<()> {
         for command in [&["config", "check"][..], &["notify", "test", "duty"], &["notify", "test", "chat"]] {
-            self.network.hub(AUSTRIA).run(command, &[0])?;
+            self.network.hub(AUSTRIA).run_cli(command, &[0])?;
         }
         let file = self.directory.join("contacts.toml");
         let contact = "role = \"duty-officer\"\nname = \"Duty desk\"\nhours = \"24/7\"";
         std::fs::write(&file, format!("[[contact]]\n{contact}\nphones = [{PHONE:?}]\n"))?;
-        self.network.hub(LUXEMBOURG).run(&["contacts", "state", &file.to_string_lossy()], &[0])?;
+        self.network.hub(LUXEMBOURG).run_cli(&["contacts", "state", &file.to_string_lossy()], &[0])?;
         poll_until_some("Estonia to have the contact", DEADLINE, || {
             Ok(run_json(self.network.hub(ESTONIA), &["contacts"])?.to_string().contains(PHONE).then_some(()))
         })
     }
 
-    fn check_alert_notifies(&mut self) -> Result<()> {
+    fn send_alert_and_check_notifications(&mut self) -> Result<()> {
         let options =
             "--severity critical --label green --kind large-scale --sector energy --aware-at 20m --acknowledge-by 2s";
         let arguments: Vec<&str> = ["alert", "send", "--title", TITLE].into_iter().chain(options.split(' ')).collect();
@@ -138,15 +138,15 @@ impl EarlyWarningScenario<'_> {
         self.alert = sent["id"].as_str().context("the alert has no id")?.to_owned();
         let (_, call) = self.runtime.block_on(self.chat.wait_for_alert(&self.alert))?;
         ensure!(call["cresset"]["content"]["alert"]["title"] == TITLE, "the webhook got {call}");
-        let body = self.wait_for_mail(DUTY, "Alert from EE")?;
+        let body = self.wait_for_and_print_mail(DUTY, "Alert from EE")?;
         ensure!(
             body.contains("update[.]vendor[.]example") && body.contains(&format!("cresset alert ack {}", self.alert))
         );
         Ok(())
     }
 
-    fn check_acknowledgement(&self) -> Result<()> {
-        self.network.hub(AUSTRIA).run(&["alert", "ack", &self.alert], &[0])?;
+    fn acknowledge_alert_and_await_receipt(&self) -> Result<()> {
+        self.network.hub(AUSTRIA).run_cli(&["alert", "ack", &self.alert], &[0])?;
         poll_until_some("Estonia to see the acknowledgement", DEADLINE, || {
             let shown = run_json(self.network.hub(ESTONIA), &["alert", "show", &self.alert])?;
             let mut receipts = shown["receipts"].as_array().into_iter().flatten();
@@ -164,10 +164,10 @@ impl EarlyWarningScenario<'_> {
         Ok(())
     }
 
-    fn check_mail_outage_is_reported(&mut self) -> Result<()> {
+    fn test_mail_outage_is_reported(&mut self) -> Result<()> {
         self.mail.stop();
         let austria = self.network.hub(AUSTRIA);
-        austria.run(&["alert", "early-warning", &self.alert, "--send"], &[0])?;
+        austria.run_cli(&["alert", "early-warning", &self.alert, "--send"], &[0])?;
 
         let warning = poll_until_some("the outage to show in the status", DEADLINE, || {
             let status = run_json(austria, &["status"])?;
@@ -176,7 +176,7 @@ impl EarlyWarningScenario<'_> {
         })?;
         self.story.print_text(&warning);
 
-        let doctor = austria.run(&["doctor"], &[1])?;
+        let doctor = austria.run_cli(&["doctor"], &[1])?;
         ensure!(
             String::from_utf8_lossy(&doctor.stdout).contains("`csirts-network` fails"),
             "`doctor` misses the outage"
@@ -184,11 +184,11 @@ impl EarlyWarningScenario<'_> {
         Ok(())
     }
 
-    fn check_warning_survives_crash(&mut self) -> Result<()> {
-        self.network.kill(AUSTRIA)?;
-        self.mail.resume();
+    fn test_warning_survives_crash(&mut self) -> Result<()> {
+        self.network.kill_hub(AUSTRIA)?;
+        self.mail.spawn_process();
         self.network.start_stopped_hub(AUSTRIA)?;
-        let body = self.wait_for_mail(CSIRTS, "Early warning from AT")?;
+        let body = self.wait_for_and_print_mail(CSIRTS, "Early warning from AT")?;
         ensure!(body.contains("Wiper in substations"), "the early warning has no content");
 
         poll_until_some("the backlog to clear", DEADLINE, || {
@@ -197,7 +197,7 @@ impl EarlyWarningScenario<'_> {
             Ok(targets.all(|target| target["backlog"] == 0 && target["error"].is_null()).then_some(()))
         })?;
 
-        let outside = self.mail.messages().iter().filter(|mail| mail["to"][0] == CSIRTS).count();
+        let outside = self.mail.read_received_messages().iter().filter(|mail| mail["to"][0] == CSIRTS).count();
         ensure!(outside == 1, "the CSIRTs network got {outside} mails");
         Ok(())
     }
@@ -210,7 +210,7 @@ impl EarlyWarningScenario<'_> {
         let steps = poll_until_some("the steps to be signed", DEADLINE, || {
             round += 1;
             let bundles = self.export_bundles(round)?;
-            let replay = audit::replay(programs, &bundles, consortium, None)?;
+            let replay = audit::run_audit_replay(programs, &bundles, consortium, None)?;
             ensure!(replay.code < INCOMPLETE, "the verdict is {}:{}", replay.verdict, replay.format_findings());
 
             let steps = replay.section("alerts")["timelines"][0]["steps"].as_array().cloned().unwrap_or_default();
@@ -227,7 +227,7 @@ impl EarlyWarningScenario<'_> {
         let mut bundles = Vec::new();
         for hub in self.network.hubs() {
             let bundle = self.directory.join(format!("bundle-{round}-{}", hub.site.country));
-            hub.export(&bundle)?;
+            hub.export_bundle(&bundle)?;
             bundles.push(bundle);
         }
         Ok(bundles)
@@ -254,12 +254,12 @@ impl EarlyWarningScenario<'_> {
     }
 
     /// Waits for a mail, shows it, and returns its body.
-    fn wait_for_mail(&self, address: &str, subject: &str) -> Result<String> {
+    fn wait_for_and_print_mail(&self, address: &str, subject: &str) -> Result<String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mail = poll_until_some(&format!("mail to {address}"), DEADLINE, || {
             let is_expected =
                 |mail: &Value| mail["to"][0] == address && text(&mail["headers"]["subject"]).contains(subject);
-            Ok(self.mail.messages().into_iter().find(is_expected))
+            Ok(self.mail.read_received_messages().into_iter().find(is_expected))
         })?;
         self.print_quoted(&format!(
             "To: {address}\nSubject: {}\n\n{}",
@@ -275,5 +275,5 @@ impl EarlyWarningScenario<'_> {
 }
 
 fn run_json(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
-    Ok(serde_json::from_slice(&hub.run(&[&["--json"], arguments].concat(), &[0])?.stdout)?)
+    Ok(serde_json::from_slice(&hub.run_cli(&[&["--json"], arguments].concat(), &[0])?.stdout)?)
 }

@@ -24,7 +24,7 @@ const NOTHING_RELEASED: i32 = 4;
 /// Publishes ordinary files from the command line at two hubs, and checks that the audit shows the operator's
 /// overrides.
 pub(crate) fn run_file_publishing_scenario(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, 2, 3)?;
     let story = StepReporter::new();
     println!("Ordinary files at two hubs.");
@@ -32,37 +32,37 @@ pub(crate) fn run_file_publishing_scenario(directory: &Path) -> Result<()> {
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = Network::start_connected(&programs, &topology)?;
 
-    story.run_step("A feed folder goes out whole or not at all", || check_feed_folder(&mut network, directory))?;
+    story.run_step("A feed folder goes out whole or not at all", || test_folder_publishes_atomically(&mut network, directory))?;
     story.run_step("The suggested command releases an unlabelled event", || {
-        check_suggested_label(&mut network, directory)
+        test_suggested_label_releases_event(&mut network, directory)
     })?;
     story.run_step("An event turns TLP:RED, and the other hub stops serving it", || {
-        check_event_turns_red(&mut network, directory)
+        test_raising_event_to_red(&mut network, directory)
     })?;
     story.run_step("The auditor sees what the operator overrode", || {
-        check_audit_shows_overrides(&programs, &network, directory, &founded.consortium)
+        test_audit_shows_overrides(&programs, &network, directory, &founded.consortium)
     })?;
 
     network.stop_all()
 }
 
 /// Checks that the publisher's bundle is valid, and shows the label that the operator gave.
-fn check_audit_shows_overrides(
+fn test_audit_shows_overrides(
     programs: &Programs,
     network: &Network<'_>,
     directory: &Path,
     consortium: &str,
 ) -> Result<()> {
     let bundle = directory.join("bundle");
-    network.hub(PUBLISHER).export(&bundle)?;
-    let replay = audit::replay(programs, &[bundle], consortium, None)?;
+    network.hub(PUBLISHER).export_bundle(&bundle)?;
+    let replay = audit::run_audit_replay(programs, &[bundle], consortium, None)?;
     ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.format_findings());
     let recorded = "labelled it TLP:GREEN and raised its MISP distribution from 0 to 2";
     ensure!(replay.report_contains(recorded), "the report does not show the overrides");
     Ok(())
 }
 
-fn check_feed_folder(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_folder_publishes_atomically(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let folder = directory.join("feed");
     let [first, second] = write_feed_folder(&folder)?;
 
@@ -93,7 +93,7 @@ fn write_feed_folder(folder: &Path) -> Result<[String; 2]> {
     Ok([first, second])
 }
 
-fn check_suggested_label(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_suggested_label_releases_event(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("unlabelled");
     event["Event"]["Tag"] = json!(null);
     event["Event"]["distribution"] = json!(0);
@@ -108,7 +108,7 @@ fn check_suggested_label(network: &mut Network<'_>, directory: &Path) -> Result<
 }
 
 /// Raises a shared event to TLP:RED, and checks that the recipient stops serving it until it is named.
-fn check_event_turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_raising_event_to_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("plain");
     let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?.to_owned();
     ensure!(network.hub(RECIPIENT).count_search_hits(&value)? == 1, "the first version is not found");
@@ -144,6 +144,6 @@ fn wait_for_event(network: &mut Network<'_>, uuid: &str) -> Result<()> {
 fn publish_expecting_exit_code(hub: Hub<'_>, path: &Path, options: &str, code: i32) -> Result<String> {
     let path = path.to_str().context("the path is not UTF-8")?;
     let arguments: Vec<&str> = ["publish", path].into_iter().chain(options.split_whitespace()).collect();
-    let output = hub.run(&arguments, &[code])?;
+    let output = hub.run_cli(&arguments, &[code])?;
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use cresset_test_support::ports;
 use serde_json::{Value, json};
 
-use super::diagnosis::wait_for_text;
+use super::diagnosis::wait_for_command_output;
 use crate::attachment::{SparseTestFile, wait_for_manifest};
 use crate::eventually::poll_until_some;
 use crate::hub::NOT_FOUND;
@@ -32,12 +32,12 @@ const SQUID: &str = "/usr/sbin/squid";
 /// End-to-end test of hubs behind strict firewalls. Austria and Luxembourg accept no connections, and Austria can
 /// only dial out through the HTTP proxy Squid. Checks that they still exchange data through a carrier, a third hub
 /// (Estonia) that passes their connection on.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_firewall_scenario(directory: &Path) -> Result<()> {
     if !Path::new(SQUID).is_file() {
         return report_skip_or_fail("scenario firewalls", "Squid", "squid");
     }
 
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
@@ -52,16 +52,16 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
 
     story.run_step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
-        check_proxy_rules(&mut network, &credentials)
+        test_proxy_authentication_and_rules(&mut network, &credentials)
     })?;
 
     // TLP:RED needs a session between the two hubs themselves, so the alert must wait while there is no carrier.
-    let alert = story.run_step("A TLP:RED alert for Luxembourg has no path", || check_alert_is_queued(&mut network))?;
+    let alert = story.run_step("A TLP:RED alert for Luxembourg has no path", || send_alert_and_check_queued(&mut network))?;
 
     story.run_step("The officers make Estonia a carrier, and the alert arrives", || {
         // The role is granted in version 2 of the member list (roster).
-        let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
-        check_carrier_delivers(&mut network, &roster, &alert)
+        let roster = founding::issue_roster_with_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
+        test_carrier_delivers_queued_alert(&mut network, &roster, &alert)
     })?;
     send_data_through_carrier(&story, &mut network, directory)?;
 
@@ -78,60 +78,60 @@ fn configure_firewalled_hubs(topology: &Topology, proxy_port: u16, desk_port: u1
     let credentials = austria.directory.join("proxy.credentials");
     std::fs::write(&credentials, "hub:wrong\n")?;
     let proxy = format!("proxy = \"http://127.0.0.1:{proxy_port}\"\nproxy_credentials_file = \"proxy.credentials\"");
-    remove_listener(austria, &proxy)?;
-    remove_listener(&topology.hubs[LUXEMBOURG], "")?;
+    replace_listener_with_settings(austria, &proxy)?;
+    replace_listener_with_settings(&topology.hubs[LUXEMBOURG], "")?;
     Ok(credentials)
 }
 
 /// Imports the roster that appoints the carrier, and checks that the queued alert passes through it.
-fn check_carrier_delivers(network: &mut Network<'_>, roster: &Path, alert: &str) -> Result<()> {
+fn test_carrier_delivers_queued_alert(network: &mut Network<'_>, roster: &Path, alert: &str) -> Result<()> {
     network.hub(CARRIER).import_roster(roster)?;
     network.wait_until_connected()?;
-    wait_for_text(network, AUSTRIA, "peers", 0, "connected through EE")?;
-    check_alert_arrives(network, alert)
+    wait_for_command_output(network, AUSTRIA, "peers", 0, "connected through EE")?;
+    check_alert_reaches_only_recipient(network, alert)
 }
 
 /// Sends an event, an attachment and an alert through the carrier.
 fn send_data_through_carrier(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    story.run_step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(network, directory))?;
-    story.run_step("Luxembourg fetches an attachment from Austria", || check_carried_attachment(network, directory))?;
+    story.run_step("A TLP:RED event reaches Luxembourg alone", || test_event_delivery_through_carrier(network, directory))?;
+    story.run_step("Luxembourg fetches an attachment from Austria", || test_attachment_fetch_through_carrier(network, directory))?;
     story.run_step("An alert that is sent while the carrier is down arrives after its restart", || {
-        network.kill(CARRIER)?;
+        network.kill_hub(CARRIER)?;
         let alert = send_alert(network)?;
         network.start_stopped_hub(CARRIER)?;
-        check_alert_arrives(network, &alert)
+        check_alert_reaches_only_recipient(network, &alert)
     })
 }
 
 /// Checks that Austria stays offline while the proxy rejects its password, and comes online once the file has the right one.
-fn check_proxy_rules(network: &mut Network<'_>, credentials: &Path) -> Result<()> {
+fn test_proxy_authentication_and_rules(network: &mut Network<'_>, credentials: &Path) -> Result<()> {
     let austria = network.hub(AUSTRIA).site;
     await_and_count_log_message(austria, "credentials rejected (407)")?;
     await_and_count_log_message(austria, "automatic renewal fails")?;
-    ensure!(network.hub(AUSTRIA).status()?.peers == 0, "Austria went round its proxy");
+    ensure!(network.hub(AUSTRIA).fetch_status()?.peers == 0, "Austria went round its proxy");
 
     std::fs::write(credentials, "hub:secret\n")?;
     await_and_count_log_message(austria, "access denied (403)")?;
     await_and_count_log_message(austria, "the issuing service works again")?;
     network
-        .wait_for(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
+        .wait_for(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.fetch_status()?.gate == "open").then_some(())))
 }
 
 /// Sends an alert that cannot reach Luxembourg, checks that Austria says why, and returns the alert's id.
-fn check_alert_is_queued(network: &mut Network<'_>) -> Result<String> {
+fn send_alert_and_check_queued(network: &mut Network<'_>) -> Result<String> {
     let alert = send_alert(network)?;
-    network.hub(LUXEMBOURG).run(&["alert", "show", &alert], &[NOT_FOUND])?;
+    network.hub(LUXEMBOURG).run_cli(&["alert", "show", &alert], &[NOT_FOUND])?;
 
     ensure!(
         await_and_count_log_message(network.hub(AUSTRIA).site, "access denied (403)")? == 1,
         "the log repeats a cause"
     );
-    wait_for_text(network, AUSTRIA, "peers", 0, "access denied (403)")?;
-    wait_for_text(network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
+    wait_for_command_output(network, AUSTRIA, "peers", 0, "access denied (403)")?;
+    wait_for_command_output(network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
     Ok(alert)
 }
 
-fn check_carried_event(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_event_delivery_through_carrier(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("carried");
     event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
     let file = directory.join("red.json");
@@ -143,8 +143,8 @@ fn check_carried_event(network: &mut Network<'_>, directory: &Path) -> Result<()
     Ok(())
 }
 
-fn check_carried_attachment(network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    let capture = SparseTestFile::write(directory.join("capture.bin"), 4)?;
+fn test_attachment_fetch_through_carrier(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let capture = SparseTestFile::create(directory.join("capture.bin"), 4)?;
     let id = capture.publish(network.hub(AUSTRIA), "LU")?;
     wait_for_manifest(network, LUXEMBOURG, &id)?;
 
@@ -154,7 +154,7 @@ fn check_carried_attachment(network: &mut Network<'_>, directory: &Path) -> Resu
 }
 
 /// Removes a hub's listener, and adds `settings` to its `[network]`.
-fn remove_listener(site: &HubSite, settings: &str) -> Result<()> {
+fn replace_listener_with_settings(site: &HubSite, settings: &str) -> Result<()> {
     let config = std::fs::read_to_string(site.config_file())?;
     let listen = format!("listen = [\"{}:{}\"]", site.address(), site.port);
     ensure!(config.contains(&listen), "{} has no listener", site.name);
@@ -214,8 +214,8 @@ fn send_alert(network: &Network<'_>) -> Result<String> {
     sent["id"].as_str().map(str::to_owned).context("the alert has no id")
 }
 
-fn check_alert_arrives(network: &mut Network<'_>, alert: &str) -> Result<()> {
+fn check_alert_reaches_only_recipient(network: &mut Network<'_>, alert: &str) -> Result<()> {
     let show = ["alert", "show", alert];
-    network.wait_for(LUXEMBOURG, "the alert", DEADLINE, |hub| hub.run(&show, &[0]).map(Some))?;
-    network.hub(CARRIER).run(&show, &[NOT_FOUND]).map(drop)
+    network.wait_for(LUXEMBOURG, "the alert", DEADLINE, |hub| hub.run_cli(&show, &[0]).map(Some))?;
+    network.hub(CARRIER).run_cli(&show, &[NOT_FOUND]).map(drop)
 }

@@ -40,8 +40,8 @@ const CONFIRM_DEADLINE: Duration = Duration::from_secs(150);
 /// Runs the introductory demo in `directory`, and prints its summary. Three real hubs form a consortium, share an
 /// event, survive an outage and a crash, and are audited. `seed` chooses the moment of the crash, and the bit that
 /// is flipped to show that the audit detects tampering.
-pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
-    let programs = Programs::with_any_token()?;
+pub(crate) fn run_introductory_demo(directory: &Path, seed: u64) -> Result<()> {
+    let programs = Programs::locate_with_optional_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("First light: three national hubs share one event under TLP, and an auditor checks what happened.");
@@ -49,7 +49,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 
     // Create the keys and the signed member list, with one sharing group. `story` prints each step as it runs.
     let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
-    let mut network = story.run_step("Start the three hubs", || start_hubs(&story, &programs, &topology))?;
+    let mut network = story.run_step("Start the three hubs", || start_hubs_and_print_status(&story, &programs, &topology))?;
     story.run_step("A TLS client without post-quantum key exchange tries to connect", || {
         check_classical_tls_is_refused(&story, &network)
     })?;
@@ -84,14 +84,14 @@ fn report_path(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
 }
 
-fn start_hubs<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_hubs_and_print_status<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     let network = Network::start_connected(programs, topology)?;
 
     let mut rows = Vec::new();
     for (n, hub) in network.hubs().enumerate() {
         let memory =
-            network.pid(n).and_then(figures::resident_mib).map_or_else(String::new, |mib| format!("{mib} MiB"));
-        let status = hub.status()?;
+            network.pid(n).and_then(figures::read_resident_mib).map_or_else(String::new, |mib| format!("{mib} MiB"));
+        let status = hub.fetch_status()?;
         let what = format!("{} peers connected, {} log entries", status.peers, status.signed_size);
         rows.push(vec![hub.site.name.clone(), format!("127.0.0.1:{}", hub.site.port), memory, what]);
     }
@@ -128,7 +128,7 @@ impl FirstLightDemo<'_, '_> {
 
         // The sample event has parts with different sharing restrictions, so the hubs get different parts of it.
         let event = fixture::write_beacon(self.directory, self.group()?)?;
-        self.run_step("Austria previews what each hub would receive (dry run)", |demo| demo.dry_run(&event))?;
+        self.run_step("Austria previews what each hub would receive (dry run)", |demo| demo.preview_publish_with_dry_run(&event))?;
         self.run_step("Austria publishes the event", |demo| demo.publish_and_check_delivery(&event, &mut summary))?;
 
         self.run_step("Austria shares a STIX bundle and a CSAF advisory", |demo| {
@@ -140,15 +140,15 @@ impl FirstLightDemo<'_, '_> {
 
         // Neither an outage nor a crash may lose anything.
         self.run_step("Luxembourg is offline while Austria publishes an update", |demo| {
-            demo.check_catch_up(&mut summary)
+            demo.test_catch_up_after_outage(&mut summary)
         })?;
         self.run_step("Austria is killed (kill -9) while it publishes", |demo| {
-            demo.check_crash_recovery(&mut summary)
+            demo.test_crash_recovery(&mut summary)
         })?;
 
         // The hubs are stopped before the audit, to show that it needs only their exports.
         let bundles =
-            self.run_step("Each hub exports its log for its auditor", |demo| demo.export_bundles(&mut summary))?;
+            self.run_step("Each hub exports its log for its auditor", |demo| demo.await_confirmation_and_export_bundles(&mut summary))?;
         summary.sign_ms = figures::read_last_signing_ms(self.network.hub(ESTONIA).site)?;
         self.network.stop_all()?;
         self.run_step("An auditor verifies all three logs offline", |demo| {
@@ -162,10 +162,10 @@ impl FirstLightDemo<'_, '_> {
         story.run_step(title, || body(self))
     }
 
-    fn dry_run(&mut self, event: &Path) -> Result<()> {
-        let before = self.network.hub(AUSTRIA).status()?.size;
+    fn preview_publish_with_dry_run(&mut self, event: &Path) -> Result<()> {
+        let before = self.network.hub(AUSTRIA).fetch_status()?.size;
         let options: Vec<&str> = ADDRESSING.into_iter().chain(["--dry-run"]).collect();
-        let object = self.publish_one(event, &options)?;
+        let object = self.publish_single_object(event, &options)?;
 
         self.story.print_text(&format!(
             "The MISP event has {} parts (units) with mixed TLP labels, and one identifies a victim. It is addressed to \
@@ -177,7 +177,7 @@ impl FirstLightDemo<'_, '_> {
         if !object.views.is_empty() || object.release.is_some() {
             bail!("a dry run released something");
         }
-        let after = self.network.hub(AUSTRIA).status()?.size;
+        let after = self.network.hub(AUSTRIA).fetch_status()?.size;
         self.story.print_text(&format!("Nothing was sent: the log has {after} entries, and had {before} before."));
         Ok(())
     }
@@ -186,7 +186,7 @@ impl FirstLightDemo<'_, '_> {
     /// to it.
     fn publish_and_check_delivery(&mut self, event: &Path, summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
-        let object = self.publish_one(event, &ADDRESSING)?;
+        let object = self.publish_single_object(event, &ADDRESSING)?;
         summary.publish_time = began.elapsed();
         summary.units = object.units;
         for hub in &object.hubs {
@@ -195,10 +195,10 @@ impl FirstLightDemo<'_, '_> {
 
         self.wait_for_version(&[LUXEMBOURG, ESTONIA], &object)?;
         summary.delivery_time = began.elapsed();
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
 
         self.print_delivery(&object, summary);
-        self.check_units(&object)?;
+        self.check_unit_counts_and_proofs(&object)?;
         search::check_and_print_search_results(self.story, self.network)
     }
 
@@ -215,9 +215,9 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Checks that each hub has as many units as the publish response reported, and a valid inclusion proof.
-    fn check_units(&self, object: &PublishedObject) -> Result<()> {
+    fn check_unit_counts_and_proofs(&self, object: &PublishedObject) -> Result<()> {
         for release in &object.hubs {
-            let hub = self.find_hub(&release.country)?;
+            let hub = self.find_hub_index(&release.country)?;
             let shown = self.network.hub(hub).fetch_object(&object.uuid)?.context("the object is gone")?;
             if shown.units.len() != release.released.len() || !shown.included {
                 let has = shown.units.len();
@@ -233,18 +233,18 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Publishes an update while Luxembourg is stopped, and checks that it catches up after its restart.
-    fn check_catch_up(&mut self, summary: &mut DemoSummary) -> Result<()> {
+    fn test_catch_up_after_outage(&mut self, summary: &mut DemoSummary) -> Result<()> {
         let object = self.publish_update_during_outage()?;
-        self.check_return_from_outage(&object, summary)
+        self.restart_and_time_catch_up(&object, summary)
     }
 
     /// Stops Luxembourg, and publishes an update that Estonia receives.
     fn publish_update_during_outage(&mut self) -> Result<PublishedObject> {
         let update = fixture::write_beacon_update(self.directory, self.group()?)?;
-        self.network.stop(LUXEMBOURG)?;
+        self.network.stop_hub(LUXEMBOURG)?;
         self.story.print_text("Luxembourg stops (SIGTERM).");
 
-        let object = self.publish_one(&update, &ADDRESSING)?;
+        let object = self.publish_single_object(&update, &ADDRESSING)?;
         self.wait_for_version(&[ESTONIA], &object)?;
         self.story.print_text(&format!(
             "Austria publishes version {} with one more domain under TLP:GREEN. Estonia has it.",
@@ -254,11 +254,11 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Restarts Luxembourg, and times how long it takes to get the update that it missed.
-    fn check_return_from_outage(&mut self, object: &PublishedObject, summary: &mut DemoSummary) -> Result<()> {
+    fn restart_and_time_catch_up(&mut self, object: &PublishedObject, summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         self.network.start_stopped_hub(LUXEMBOURG)?;
         self.wait_for_version(&[LUXEMBOURG], object)?;
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         // More leaves may follow within this second, so use the previous one.
         self.agreed_at = jiff::Timestamp::now().as_second().unsigned_abs().saturating_sub(1);
         summary.catch_up_time = began.elapsed();
@@ -274,7 +274,7 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Kills Austria while it publishes, and checks that no acknowledged event is lost.
-    fn check_crash_recovery(&mut self, summary: &mut DemoSummary) -> Result<()> {
+    fn test_crash_recovery(&mut self, summary: &mut DemoSummary) -> Result<()> {
         let files = crash::write_events(self.directory, "crash", CRASH_EVENTS)?;
         let moment = KillPoint::pick_random(CRASH_EVENTS, &mut self.random);
         let promises = crash::kill_while_publishing(self.network, AUSTRIA, &files, moment)?;
@@ -286,11 +286,11 @@ impl FirstLightDemo<'_, '_> {
             moment.then_ms, moment.acknowledged, summary.acknowledged, summary.unanswered
         ));
 
-        self.check_return_from_crash(&promises, summary)
+        self.restart_and_check_nothing_lost(&promises, summary)
     }
 
     /// Restarts Austria, and checks that every event that it had acknowledged reaches all hubs.
-    fn check_return_from_crash(
+    fn restart_and_check_nothing_lost(
         &mut self,
         promises: &crash::AcknowledgedPublishes,
         summary: &mut DemoSummary,
@@ -300,7 +300,7 @@ impl FirstLightDemo<'_, '_> {
         self.network.wait_until_connected()?;
         summary.restart_time = began.elapsed();
 
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         crash::check_acknowledged_data_present(self.network, AUSTRIA, promises)?;
         self.story.print_text(&format!(
             "After restarting, Austria checks its log against its peers' copies, and can sign again after {:.1} s. Every \
@@ -310,15 +310,15 @@ impl FirstLightDemo<'_, '_> {
         Ok(())
     }
 
-    fn export_bundles(&mut self, summary: &mut DemoSummary) -> Result<Vec<PathBuf>> {
+    fn await_confirmation_and_export_bundles(&mut self, summary: &mut DemoSummary) -> Result<Vec<PathBuf>> {
         self.wait_until_confirmed()?;
         let mut bundles = Vec::new();
         let mut rows = Vec::new();
         for n in 0..HUBS {
             let hub = self.network.hub(n);
             let bundle = self.directory.join(format!("bundle-{}", hub.site.country.to_lowercase()));
-            let exported = hub.export(&bundle)?;
-            let status = hub.status()?;
+            let exported = hub.export_bundle(&bundle)?;
+            let status = hub.fetch_status()?;
             summary.leaves += status.signed_size;
             summary.objects = summary.objects.max(status.objects);
             let description = format!(
@@ -356,7 +356,7 @@ impl FirstLightDemo<'_, '_> {
     /// Audits the exported bundles, writes the report, and checks that one flipped bit changes the verdict.
     fn audit_bundles(&mut self, programs: &Programs, bundles: &[PathBuf], summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
-        let untouched = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
+        let untouched = audit::run_audit_replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         let seconds = began.elapsed().as_secs_f64();
         summary.verdict = untouched.verdict.clone();
         self.story.print_text(&format!(
@@ -382,7 +382,7 @@ impl FirstLightDemo<'_, '_> {
     ) -> Result<String> {
         // The flip is undone at once, so that the bundle stays as it was exported.
         let flip = audit::flip_random_bit(&bundles[AUSTRIA], &mut self.random)?;
-        let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
+        let flipped = audit::run_audit_replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         flip.undo()?;
 
         verdicts::print_verdicts(self.story, untouched, &flipped, &flip);
@@ -393,7 +393,7 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Publishes a document with one object.
-    fn publish_one(&self, file: &Path, options: &[&str]) -> Result<PublishedObject> {
+    fn publish_single_object(&self, file: &Path, options: &[&str]) -> Result<PublishedObject> {
         let mut objects = self.network.hub(AUSTRIA).publish(file, options)?.objects;
         match (objects.pop(), objects.is_empty()) {
             (Some(object), true) => Ok(object),
@@ -420,7 +420,7 @@ impl FirstLightDemo<'_, '_> {
         site.map_or_else(|| country.to_owned(), |site| site.name.clone())
     }
 
-    fn find_hub(&self, country: &str) -> Result<usize> {
+    fn find_hub_index(&self, country: &str) -> Result<usize> {
         let position = self.network.hubs().position(|hub| hub.site.country == country);
         position.with_context(|| format!("unknown hub {country}"))
     }

@@ -37,7 +37,7 @@ const MEET_DEADLINE: Duration = Duration::from_secs(60);
 /// End-to-end test of a fork: one hub signs two different histories of its log, as happens if its machine is
 /// cloned. Checks that the other hubs prove this, stop accepting that log (freeze it), and let the hub back in with
 /// a new log, its next generation.
-pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
+pub(crate) fn run_fork_scenario(directory: &Path, hubs: usize) -> Result<()> {
     ensure!(hubs >= HUBS_MIN, "the fork scenario needs at least {HUBS_MIN} hubs");
 
     let programs = Programs::locate()?;
@@ -52,17 +52,17 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
         open_log_and_clone_hub(&programs, &mut topology)
     })?;
     let mut network =
-        story.run_step("Each half runs, with an Austria of its own", || start_halves(&programs, &topology))?;
+        story.run_step("Each half runs, with an Austria of its own", || start_partitioned_network(&programs, &topology))?;
     story.run_step("Both Austrias publish", || publish_at_hub_and_twin(&story, &mut network, directory))?;
 
     // Once one hub sees both histories, their two signatures are the evidence. Then check the recovery.
     let evidence = story
-        .run_step("Luxembourg connects the halves", || connect_halves(&story, &programs, &topology, &mut network))?;
+        .run_step("Luxembourg connects the halves", || connect_halves_and_await_evidence(&story, &programs, &topology, &mut network))?;
     story.run_step("Anybody can verify the proof", || {
-        verify_evidence(&story, &programs, &topology, &network, &founded)
+        export_and_verify_evidence(&story, &programs, &topology, &network, &founded)
     })?;
     story.run_step("The log stays frozen, everything else goes on", || {
-        check_only_forked_log_is_frozen(&mut network, directory, &evidence)
+        test_only_forked_log_is_frozen(&mut network, directory, &evidence)
     })?;
     story.run_step("Austria rejoins with the next generation of its log", || {
         rejoin_with_next_generation(&story, &programs, &topology, &mut network, &founded)
@@ -87,29 +87,29 @@ fn open_log_and_clone_hub(programs: &Programs, topology: &mut Topology) -> Resul
     network.stop_all()?;
 
     let austria = &topology.hubs[AUSTRIA];
-    disk::confirm_roster(&austria.directory.join("data"))?;
+    disk::remove_unconfirmed_roster_marker(&austria.directory.join("data"))?;
     let (port, half) = austria.elsewhere.clone().context("Austria has one address only")?;
     let twin = HubSite {
         name: "Austria's twin".to_owned(),
         port,
         network: half,
         elsewhere: None,
-        ..austria.duplicate_in(topology.root.join("at-twin"))?
+        ..austria.clone_with_directory_and_ports(topology.root.join("at-twin"))?
     };
 
-    disk::copy(&austria.directory, &twin.directory)?;
+    disk::copy_directory(&austria.directory, &twin.directory)?;
     twin.write_config(&programs.softtoken)?;
     token::write_configuration(&token::configuration_file(&twin.directory), &[&twin.directory])?;
     topology.hubs.push(twin);
     Ok(())
 }
 
-fn start_halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_partitioned_network<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     for (n, site) in topology.hubs.iter().enumerate() {
         let others = topology.hubs.iter().filter(|other| other.network == site.network).count() - 1;
         network.wait_for(n, &format!("{} to see its half", site.name), SPREAD_DEADLINE, |hub| {
-            let status = hub.status()?;
+            let status = hub.fetch_status()?;
             ensure!(status.gate == "open", "its gate is {}", status.gate);
             Ok((status.peers >= others).then_some(()))
         })?;
@@ -148,7 +148,7 @@ fn publish_in_own_half(network: &mut Network<'_>, n: usize, directory: &Path) ->
 
 /// Joins the two halves of the divided network, so that the hubs see both histories of Austria's log. Returns the
 /// evidence of this fork, on which all honest hubs must agree.
-fn connect_halves(
+fn connect_halves_and_await_evidence(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -159,7 +159,7 @@ fn connect_halves(
     network.start_stopped_hub(LUXEMBOURG)?;
 
     let common = wait_for_same_evidence(network)?;
-    let slowest = measure_slowest_proof(topology, network, restarted)?;
+    let slowest = measure_slowest_fork_detection(topology, network, restarted)?;
 
     let evidence = common.context("there is no honest hub")?;
     let leaves = evidence.first().and_then(|item| item.common).unwrap_or_default();
@@ -174,13 +174,13 @@ fn connect_halves(
 
 /// Stops Luxembourg and configures it to dial the southern half, while the northern half still dials it.
 fn move_luxembourg_south(programs: &Programs, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
-    network.stop(LUXEMBOURG)?;
+    network.stop_hub(LUXEMBOURG)?;
     let bridge = HubSite { network: HALVES[1].to_owned(), ..topology.hubs[LUXEMBOURG].clone() };
     bridge.write_config(&programs.softtoken)
 }
 
 /// Reads from the service logs how long the last honest hub took to have the proof.
-fn measure_slowest_proof(topology: &Topology, network: &Network<'_>, restarted: Timestamp) -> Result<Duration> {
+fn measure_slowest_fork_detection(topology: &Topology, network: &Network<'_>, restarted: Timestamp) -> Result<Duration> {
     // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
     let connected_at = find_log_time(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
     let mut slowest = Duration::ZERO;
@@ -209,7 +209,7 @@ fn wait_for_same_evidence(network: &mut Network<'_>) -> Result<Option<Vec<Eviden
     Ok(common)
 }
 
-fn verify_evidence(
+fn export_and_verify_evidence(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -232,7 +232,7 @@ fn verify_evidence(
     Ok(())
 }
 
-fn check_only_forked_log_is_frozen(
+fn test_only_forked_log_is_frozen(
     network: &mut Network<'_>,
     directory: &Path,
     evidence: &[EvidenceItem],
@@ -243,11 +243,11 @@ fn check_only_forked_log_is_frozen(
         network.wait_for(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
     }
 
-    network.kill(LUXEMBOURG)?;
+    network.kill_hub(LUXEMBOURG)?;
     network.start_stopped_hub(LUXEMBOURG)?;
     let luxembourg: Hub<'_> = network.hub(LUXEMBOURG);
     ensure!(luxembourg.fetch_fork_evidence()? == evidence, "a restart has changed the evidence");
-    let austria = luxembourg.peers()?.into_iter().find(|peer| peer.country == "AT").context("Austria is gone")?;
+    let austria = luxembourg.fetch_peers()?.into_iter().find(|peer| peer.country == "AT").context("Austria is gone")?;
     ensure!(austria.log.starts_with("frozen at "), "after a restart Austria's log is {}", austria.log);
     Ok(())
 }
@@ -261,7 +261,7 @@ fn rejoin_with_next_generation(
     founded: &FoundedConsortiumIds,
 ) -> Result<()> {
     let honest: Vec<usize> = honest_hub_indices(network).collect();
-    network.stop(network.hubs().count() - 1)?;
+    network.stop_hub(network.hubs().count() - 1)?;
     let recovery = fork_recovery::start_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
 
     let (uuid, file) = fixture::write_small(&topology.root, "event-of-the-next-generation")?;

@@ -48,7 +48,7 @@ pub(super) fn start_next_generation(
 /// Waits until the hub may sign the log named `origin`.
 fn wait_until_signing(network: &mut Network<'_>, victim: usize, origin: &str) -> Result<()> {
     network.wait_for(victim, "its next generation", DEADLINE, |hub| {
-        let status = hub.status()?;
+        let status = hub.fetch_status()?;
         ensure!(status.origin == origin && status.gate == "open", "it writes {}, gate {}", status.origin, status.gate);
         Ok(Some(()))
     })

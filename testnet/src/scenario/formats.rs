@@ -19,8 +19,8 @@ use publishing::{
     wait_for_delivery,
 };
 
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_formats_scenario(directory: &Path) -> Result<()> {
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, 2, 3)?;
     let story = StepReporter::new();
     println!("Every format at two hubs.");
@@ -33,11 +33,11 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.run_step("Their TLP:RED parts never reach the other hub", || {
         canary::check_no_leak(&story, &network, &uuids)
     })?;
-    story.run_step("Any other file comes out byte for byte", || check_opaque_file(&mut network, directory))?;
-    story.run_step("The test corpus is delivered intact", || corpus::check_delivery(&story, &mut network))?;
+    story.run_step("Any other file comes out byte for byte", || test_opaque_file_round_trip(&mut network, directory))?;
+    story.run_step("The test corpus is delivered intact", || corpus::publish_corpus_and_check_delivery(&story, &mut network))?;
     if let Some(python) = std::env::var_os(rule_tools::PYTHON) {
         story.run_step("YARA-X and pySigma load the rule sets", || {
-            rule_tools::check_rule_sets_load(&story, &network, &python, directory)
+            rule_tools::test_rule_sets_load(&story, &network, &python, directory)
         })?;
     }
     network.stop_all()
@@ -70,7 +70,7 @@ fn publish_samples_and_check_redaction(
     let mut rows = Vec::new();
     for (sample, path) in samples.iter().zip(&files) {
         let object = find_sample_object(&report, sample, path)?;
-        rows.push(check_sample_arrives(network, sample, object)?);
+        rows.push(check_redaction_and_build_row(network, sample, object)?);
     }
 
     story.print_table(&rows);
@@ -85,7 +85,7 @@ fn find_sample_object<'r>(report: &'r Report, sample: &Sample, path: &Path) -> R
 }
 
 /// Checks that the recipient gets the released units of a sample and no TLP:RED one. Returns its row of the table.
-fn check_sample_arrives(network: &mut Network<'_>, sample: &Sample, object: &Object) -> Result<Vec<String>> {
+fn check_redaction_and_build_row(network: &mut Network<'_>, sample: &Sample, object: &Object) -> Result<Vec<String>> {
     let received = network.wait_for(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.fetch_object(&object.uuid))?;
     ensure!(
         received.units.len() == object.released_unit_count() && received.units.len() > 1,
@@ -106,21 +106,21 @@ fn check_sample_arrives(network: &mut Network<'_>, sample: &Sample, object: &Obj
     ])
 }
 
-fn check_opaque_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_opaque_file_round_trip(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("tool.zip");
     let copy = directory.join("copy.zip");
     let noise = (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
     let bytes: Vec<u8> = b"PK\x03\x04".iter().copied().chain(noise).collect();
     std::fs::write(&file, &bytes)?;
 
-    let refusal = network.hub(PUBLISHER).run(&["publish", &file.to_string_lossy()], &[1])?.stderr;
+    let refusal = network.hub(PUBLISHER).run_cli(&["publish", &file.to_string_lossy()], &[1])?.stderr;
     let refusal = String::from_utf8_lossy(&refusal);
     ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "unexpected output: {refusal}");
 
     let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green --not-inspected")?;
     wait_for_delivery(network, &report)?;
     let uuid = &report.objects.first().context("no object")?.uuid;
-    network.hub(RECIPIENT).run(&["show", uuid, "--out", &copy.to_string_lossy()], &[0])?;
+    network.hub(RECIPIENT).run_cli(&["show", uuid, "--out", &copy.to_string_lossy()], &[0])?;
     ensure!(std::fs::read(copy)? == bytes, "the copy differs");
     Ok(())
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::diagnosis::wait_for_text;
+use super::diagnosis::wait_for_command_output;
 use crate::consortium::Consortium;
 use crate::founding::{self, GroupPlan, TestPkiAdmin};
 use crate::hub::Hub;
@@ -42,7 +42,7 @@ pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
     let group = GroupPlan { name: "demo", members: &["AT", "LU"] };
     let id = founding::found_consortium(&story, &programs, &founders, Some(group))?.consortium;
     let mut network = Network::start_connected(&programs, &founders)?;
-    story.run_step("Austria publishes", || publish_all(network.hub(AT), directory))?;
+    story.run_step("Austria publishes", || publish_samples_and_withdraw_one(network.hub(AT), directory))?;
 
     // The last step restores this backup, which knows nothing of the new hubs.
     let backup = directory.join("backup");
@@ -63,10 +63,10 @@ pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
     run_history_steps(&story, &mut consortium, &runtime, &mut webhook, directory)?;
 
     story.run_step("The auditor replays and lists the history", || {
-        check_audit_lists_history(&programs, &mut consortium)
+        test_audit_lists_history(&programs, &mut consortium)
     })?;
     story.run_step("After a restore, a stricter version still withdraws the history", || {
-        check_restriction_after_restore(&mut consortium, &backup, directory)
+        test_restriction_after_restore(&mut consortium, &backup, directory)
     })?;
     consortium.network.stop_all()
 }
@@ -74,7 +74,7 @@ pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
 /// Has Portugal notify `webhook` of events with a domain below `example.org`.
 fn add_watch_channel(topology: &Topology, webhook: &Webhook) -> Result<()> {
     let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
-    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.notify_settings()))
+    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.format_notification_config()))
 }
 
 /// Admits Portugal with the group's history and Finland with the consortium's, then stops the founders.
@@ -104,10 +104,10 @@ fn run_history_steps(
         check_received_history(consortium, FI, GROUP_EVENTS + 1, &["everybody"])
     })?;
     story.run_step("The group's TLP:AMBER arrives after one approval", || {
-        check_amber_needs_approval(story, consortium)
+        test_amber_needs_approval(story, consortium)
     })?;
     story.run_step("Portugal is notified of a new event, but was not of history", || {
-        check_first_notification(consortium.hub(AT), runtime, webhook, directory)
+        test_only_new_event_notifies(consortium.hub(AT), runtime, webhook, directory)
     })?;
     story.run_step("A withdrawal reaches the new holders", || {
         let uuid = fixture::uuid_of("group-0");
@@ -116,18 +116,18 @@ fn run_history_steps(
     })
 }
 
-fn check_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'_>) -> Result<()> {
+fn test_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'_>) -> Result<()> {
     let waiting = "1 with TLP:AMBER waiting for `cresset history approve demo`";
-    wait_for_text(&mut consortium.network, AT, "history", 0, waiting)?;
-    wait_for_text(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
+    wait_for_command_output(&mut consortium.network, AT, "history", 0, waiting)?;
+    wait_for_command_output(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
     consortium.hub(AT).run_text(&["history"])?.lines().for_each(|line| story.print_text(line));
 
-    consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
+    consortium.hub(AT).run_cli(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
     check_received_history(consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
 }
 
 /// Publishes a new event, and checks that it is the first that the webhook hears of.
-fn check_first_notification(origin: Hub<'_>, runtime: &Runtime, webhook: &mut Webhook, directory: &Path) -> Result<()> {
+fn test_only_new_event_notifies(origin: Hub<'_>, runtime: &Runtime, webhook: &mut Webhook, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "live")?;
     origin.publish(&file, &[])?;
 
@@ -137,9 +137,9 @@ fn check_first_notification(origin: Hub<'_>, runtime: &Runtime, webhook: &mut We
     Ok(())
 }
 
-fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_>) -> Result<()> {
-    let bundles = consortium.export("bundles")?;
-    consortium.replay_bundles(&bundles, &[])?;
+fn test_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_>) -> Result<()> {
+    let bundles = consortium.export_hub_bundles("bundles")?;
+    consortium.check_bundles_pass_audit(&bundles, &[])?;
 
     let releases = audit::run_query(programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
     let rows = audit::extract_rows(&releases, &["to", "tlp"])?;
@@ -152,7 +152,7 @@ fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_
 /// Restores Austria, raises the TLP:AMBER event to TLP:RED, and checks that Portugal loses it.
 ///
 /// The backup has neither the approval nor the record that Portugal got the event.
-fn check_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
+fn test_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
     let origin = consortium.hub(AT);
     restore_origin(consortium, backup)?;
 
@@ -175,9 +175,9 @@ fn check_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Pat
 /// Restores Austria from `backup`, and waits until it has finished sending history.
 fn restore_origin(consortium: &mut Consortium<'_>, backup: &Path) -> Result<()> {
     let origin = consortium.hub(AT);
-    consortium.network.stop(AT)?;
+    consortium.network.stop_hub(AT)?;
     std::fs::remove_dir_all(origin.site.directory.join("data/db"))?;
-    origin.restore(backup)?;
+    origin.restore_backup(backup)?;
     consortium.network.start_stopped_hub(AT)?;
     consortium.network.wait_for(AT, "the end of its history", DEADLINE, |hub| {
         let progress: Value = hub.run_json(&["history"])?;
@@ -197,7 +197,7 @@ const SPECIAL_EVENTS: [(&str, &str, &[&str]); 8] = [
     ("withdrawn", "green", &["--group=demo"]),
 ];
 
-fn publish_all(hub: Hub<'_>, directory: &Path) -> Result<()> {
+fn publish_samples_and_withdraw_one(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("events.json");
     let events = Vec::from_iter((0..GROUP_EVENTS).map(|number| fixture::small(&format!("group-{number}")).1));
     std::fs::write(&file, json!({ "response": events }).to_string())?;

@@ -30,7 +30,7 @@ const ON_DEMAND: &str = "0s";
 
 /// Sends events with this many `attributes` along a line of four hubs, and checks their content and the hubs' peak
 /// memory.
-pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
+pub(crate) fn run_large_event_scenario(directory: &Path, attributes: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = create_line_topology(directory)?;
     let story = StepReporter::new();
@@ -47,12 +47,12 @@ pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
     let ends = LineEnds { servers: &servers, clients: &end_clients, runtime: &runtime };
 
     let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
-    check_all_events(&story, &mut network, &ends, attributes, is_unoptimised)?;
+    test_delivery_and_memory_use(&story, &mut network, &ends, attributes, is_unoptimised)?;
     network.stop_all()
 }
 
 /// Sends each kind of large event along the line, and checks the hubs' memory after each.
-fn check_all_events(
+fn test_delivery_and_memory_use(
     story: &StepReporter,
     network: &mut Network<'_>,
     ends: &LineEnds<'_>,
@@ -60,16 +60,16 @@ fn check_all_events(
     is_unoptimised: bool,
 ) -> Result<()> {
     let mut code_mib = [0; HUBS];
-    record_code_size(network, &mut code_mib);
+    record_peak_code_sizes(network, &mut code_mib);
 
     for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
         story.run_step(&format!("{attributes} attributes, {}", event.description()), || {
-            ends.check_end_to_end_delivery(story, network, event, attributes)?;
+            ends.test_end_to_end_delivery(story, network, event, attributes)?;
 
             // Memory is judged once the hubs in between have stored the event too.
             (1..HUBS).try_for_each(|n| wait_for_events(network, n, count))?;
-            record_code_size(network, &mut code_mib);
-            check_memory(story, network, code_mib, is_unoptimised)
+            record_peak_code_sizes(network, &mut code_mib);
+            print_and_check_peak_memory(story, network, code_mib, is_unoptimised)
         })?;
     }
     Ok(())
@@ -84,7 +84,7 @@ struct LineEnds<'a> {
 
 impl LineEnds<'_> {
     /// Sends an event in at one end, and checks what comes out at the other.
-    fn check_end_to_end_delivery(
+    fn test_end_to_end_delivery(
         &self,
         story: &StepReporter,
         network: &mut Network<'_>,
@@ -94,7 +94,7 @@ impl LineEnds<'_> {
         let received = match event {
             LargeEventCase::Fetched => sync_between_misp_servers(story, network, self.servers, event, attributes)?,
             LargeEventCase::Whole | LargeEventCase::Redacted => {
-                self.runtime.block_on(push_and_pull(story, self.clients, event, attributes))?
+                self.runtime.block_on(push_and_pull_event(story, self.clients, event, attributes))?
             }
         };
         let intact = event.check_response(attributes, &received)?;
@@ -116,12 +116,12 @@ fn create_line_topology(directory: &Path) -> Result<Topology> {
 
 fn start_hubs<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     // The hubs at the ends have too few peers for a majority to confirm the roster.
-    topology.hubs.iter().try_for_each(|site| disk::confirm_roster(&site.data_directory()))?;
+    topology.hubs.iter().try_for_each(|site| disk::remove_unconfirmed_roster_marker(&site.data_directory()))?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     for n in 0..HUBS {
         let neighbours = if n == 0 || n == HUBS - 1 { 1 } else { 2 };
         network.wait_for(n, "a hub to reach its neighbours alone, and to sign", DEADLINE, |hub| {
-            let status = hub.status()?;
+            let status = hub.fetch_status()?;
             Ok((status.peers == neighbours && status.gate == "open" && status.signed_size > 0).then_some(()))
         })?;
     }
@@ -137,10 +137,10 @@ fn sync_between_misp_servers(
 ) -> Result<Vec<u8>> {
     servers.all[0].publish(serde_json::from_str(&event.build_document(attributes))?)?;
     let began = Instant::now();
-    network.hub(0).run(&["misp", "pull", "national"], &[0])?;
+    network.hub(0).run_cli(&["misp", "pull", "national"], &[0])?;
     let published = began.elapsed().as_secs_f64();
     wait_for_events(network, HUBS - 1, 1)?;
-    network.hub(HUBS - 1).run(&["misp", "push", "national"], &[0])?;
+    network.hub(HUBS - 1).run_cli(&["misp", "push", "national"], &[0])?;
 
     story.print_text(&format!(
         "Published after {published:.1} s, on the far server after {:.1} s.",
@@ -150,7 +150,7 @@ fn sync_between_misp_servers(
     Ok(format!(r#"{{"Event":{given}}}"#).into_bytes())
 }
 
-async fn push_and_pull(
+async fn push_and_pull_event(
     story: &StepReporter,
     (first, last): &(Client, Client),
     event: LargeEventCase,
@@ -161,7 +161,7 @@ async fn push_and_pull(
     let megabytes = document.len() / 1_000_000;
 
     let began = Instant::now();
-    let pushed = async { first.push(document).await.map(|_| began.elapsed()) };
+    let pushed = async { first.push_event(document).await.map(|_| began.elapsed()) };
     let (answered, pulled) = tokio::try_join!(pushed, last.fetch_event_when_available(&uuid))?;
     let answered = answered.as_secs_f64();
     let out = began.elapsed().as_secs_f64();
@@ -174,18 +174,18 @@ async fn push_and_pull(
 /// Waits until hub `n` has received `count` events.
 fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()> {
     network.wait_for(n, "the event", DEADLINE, |hub| {
-        Ok((figures::objects_received(hub.site)? >= Some(count)).then_some(()))
+        Ok((figures::read_received_object_count(hub.site)? >= Some(count)).then_some(()))
     })
 }
 
 /// Tracks each hub's maximum resident code, because the kernel may evict code after the memory peak.
-fn record_code_size(network: &Network<'_>, most: &mut [u64; HUBS]) {
+fn record_peak_code_sizes(network: &Network<'_>, most: &mut [u64; HUBS]) {
     for (n, most) in most.iter_mut().enumerate() {
-        *most = network.pid(n).and_then(figures::code_mib).unwrap_or(0).max(*most);
+        *most = network.pid(n).and_then(figures::read_file_mapped_mib).unwrap_or(0).max(*most);
     }
 }
 
-fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], is_unoptimised: bool) -> Result<()> {
+fn print_and_check_peak_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], is_unoptimised: bool) -> Result<()> {
     let largest = code.into_iter().max().unwrap_or(0);
     let uncounted = if is_unoptimised {
         story.print_text(&format!("The programs are not optimised, so their code ({largest} MiB) is not counted."));
@@ -207,7 +207,7 @@ fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], 
 fn read_peak_memory(network: &Network<'_>, uncounted_mib: [u64; HUBS]) -> Result<Vec<u64>> {
     let mut peaks = Vec::new();
     for (n, uncounted) in uncounted_mib.into_iter().enumerate() {
-        let peak = network.pid(n).and_then(figures::peak_mib).context("cannot read the hub's memory usage")?;
+        let peak = network.pid(n).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory usage")?;
         peaks.push(peak.saturating_sub(uncounted));
     }
     Ok(peaks)

@@ -30,12 +30,12 @@ const FAULT_MIN: i32 = 20;
 /// End-to-end test of duty contacts (whom to call at each hub), and of members that run no hub or log: a
 /// coordinator and an auditor. Starts four hubs in `directory`. The steps then check who may read the contacts, and
 /// what the auditor can verify.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_contacts_and_associates_scenario(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
 
     // All programs share a clock that the test can move forward.
-    let clock = ShiftedClock::create(directory)?.for_all_programs();
+    let clock = ShiftedClock::create(directory)?.enable_for_all_programs();
     programs.clock = Some(clock.clone());
 
     let story = StepReporter::new();
@@ -56,23 +56,23 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         version: 1,
     };
 
-    run_steps(&story, &mut scenario, &clock)?;
+    run_contact_and_audit_steps(&story, &mut scenario, &clock)?;
     network.stop_all()
 }
 
 /// Follows the duty contacts through changes of membership, and ends with an audit.
-fn run_steps(story: &StepReporter, scenario: &mut MembersScenario<'_, '_>, clock: &ShiftedClock) -> Result<()> {
+fn run_contact_and_audit_steps(story: &StepReporter, scenario: &mut MembersScenario<'_, '_>, clock: &ShiftedClock) -> Result<()> {
     story.run_step("Each hub publishes its duty contacts", || scenario.publish_all_contacts(story))?;
     story.run_step("New contacts destroy the old ones, also for a hub that was away", || {
-        scenario.check_contacts_are_replaced(story)
+        scenario.test_replacing_and_erasing_contacts(story)
     })?;
-    story.run_step("A coordinator and an auditor join without a log", || scenario.admit_associates(story))?;
+    story.run_step("A coordinator and an auditor join without a log", || scenario.admit_associates_and_test_access(story))?;
     story.run_step("A hub that is removed loses everybody's contacts", || {
-        scenario.check_removal_deletes_contacts(story)
+        scenario.test_removal_deletes_contacts(story)
     })?;
     story.run_step("No file contains contacts in plaintext", || scenario.check_no_plaintext_contacts(story))?;
     story.run_step("The auditor verifies a hub's decisions from another hub's bundle", || {
-        scenario.check_audit_through_peer(story, clock)
+        scenario.test_audit_through_peer(story, clock)
     })
 }
 
@@ -102,7 +102,7 @@ struct Contact {
 
 /// The contact names that a hub knows, by country.
 fn list_contact_names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
-    let answer = hub.run(&["--json", "contacts"], &[0])?;
+    let answer = hub.run_cli(&["--json", "contacts"], &[0])?;
     let contacts: Contacts =
         serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset contacts`")?;
     let names_with_country =
@@ -155,14 +155,14 @@ impl MembersScenario<'_, '_> {
         Ok(())
     }
 
-    fn check_contacts_are_replaced(&mut self, story: &StepReporter) -> Result<()> {
-        self.network.stop(3)?;
+    fn test_replacing_and_erasing_contacts(&mut self, story: &StepReporter) -> Result<()> {
+        self.network.stop_hub(3)?;
         self.publish_contacts(0, 2)?;
         self.publish_contacts(0, 3)?;
         self.wait_for_contacts(&[0, 1, 2], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
         self.network.start_stopped_hub(3)?;
         self.wait_for_contacts(&[3], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
-        self.network.hub(1).run(&["contacts", "erase"], &[0])?;
+        self.network.hub(1).run_cli(&["contacts", "erase"], &[0])?;
         self.wait_for_contacts(&[0, 1, 2, 3], &[(0, 3), (2, 1), (3, 1)])?;
         story.print_text(
             "The offline hub received only the newest contacts. One hub erased its contacts, and no hub has them any more.",
@@ -171,13 +171,13 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Creates the next roster version with these arguments, and imports it at one hub.
-    fn issue_next_roster(&mut self, arguments: &[&str]) -> Result<()> {
+    fn issue_and_import_next_roster(&mut self, arguments: &[&str]) -> Result<()> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
         let mut command = self.office.programs.command("cresset-pki");
         command.args(["roster", "next"]).args(arguments).arg("--out").arg(&body);
         run_program(self.office.add_roster_arguments(&mut command, self.version, self.consortium), &[0])?;
-        self.office.sign_and_assemble(&body, next, self.consortium)?;
+        self.office.sign_and_assemble_roster(&body, next, self.consortium)?;
         self.version = next;
         self.network.hub(0).import_roster(&self.office.roster_path(next))
     }
@@ -189,16 +189,16 @@ impl MembersScenario<'_, '_> {
 
     /// Adds a coordinator and an auditor to the roster, and checks that only the coordinator can get a copy of the
     /// contacts.
-    fn admit_associates(&mut self, story: &StepReporter) -> Result<()> {
+    fn admit_associates_and_test_access(&mut self, story: &StepReporter) -> Result<()> {
         let mut roster_arguments = Vec::new();
         for (name, role) in [("office", "coordinator"), ("court", "auditor")] {
             roster_arguments.extend(self.prepare_admission(name, role)?);
         }
         let arguments: Vec<&str> = roster_arguments.iter().map(String::as_str).collect();
-        self.issue_next_roster(&arguments)?;
+        self.issue_and_import_next_roster(&arguments)?;
         self.wait_for_current_roster()?;
 
-        self.check_contacts_copy()?;
+        self.test_only_coordinator_gets_contacts()?;
         story.print_text(
             "Officers approved both like a hub. A hub copies the contacts for the coordinator, and refuses to do so for the auditor: \
              its role does not say so.",
@@ -212,7 +212,7 @@ impl MembersScenario<'_, '_> {
         let current = format!("\"roster_version\": {version}");
         for n in 0..HUBS {
             self.network.wait_for(n, "the roster with both", CARD_DEADLINE, |hub| {
-                let status = hub.run(&["--json", "status"], &[0])?;
+                let status = hub.run_cli(&["--json", "status"], &[0])?;
                 Ok(String::from_utf8_lossy(&status.stdout).contains(&current).then_some(()))
             })?;
         }
@@ -220,7 +220,7 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Checks that a hub copies the contacts for the coordinator ("office"), but not for the auditor ("court").
-    fn check_contacts_copy(&self) -> Result<()> {
+    fn test_only_coordinator_gets_contacts(&self) -> Result<()> {
         let copy = self.topology.root.join("contacts.copy");
         let hub = self.network.hub(2);
         run_program(hub.command(&["contacts", "copy", "--to", "office", "-o"]).arg(&copy), &[0])?;
@@ -278,13 +278,13 @@ impl MembersScenario<'_, '_> {
     fn approve_request(&self, officer: &Path, request: &Path, approval: &Path) -> Result<()> {
         let mut approve = self.office.programs.command("cresset-pki");
         approve.arg("approve").arg(request).arg("--officer").arg(keyholder_file(officer)).arg("--out").arg(approval);
-        self.office.run_as(officer, self.office.add_roster_arguments(&mut approve, self.version, self.consortium))?;
+        self.office.run_with_holder_token(officer, self.office.add_roster_arguments(&mut approve, self.version, self.consortium))?;
         Ok(())
     }
 
-    fn check_removal_deletes_contacts(&mut self, story: &StepReporter) -> Result<()> {
+    fn test_removal_deletes_contacts(&mut self, story: &StepReporter) -> Result<()> {
         let country = self.topology.hubs[3].country.clone();
-        self.issue_next_roster(&["--remove", &country])?;
+        self.issue_and_import_next_roster(&["--remove", &country])?;
         self.wait_for_contacts(&[0, 1, 2], &[(0, 3), (2, 1)])?;
         // The removed hub has no peers left, so import the roster by hand.
         self.network.hub(3).import_roster(&self.office.roster_path(self.version))?;
@@ -304,13 +304,13 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Checks that the auditor can verify the first hub's decisions from a bundle that the second hub exports.
-    fn check_audit_through_peer(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
+    fn test_audit_through_peer(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
-        self.wait_for_backup_at_peers(clock)?;
+        self.trigger_and_await_peer_backup(clock)?;
         let opened_bundle = self.decrypt_backup_from_peer_bundle()?;
 
-        let replay = audit::replay(self.office.programs, &[opened_bundle], self.consortium, None)?;
+        let replay = audit::run_audit_replay(self.office.programs, &[opened_bundle], self.consortium, None)?;
         ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
         ensure!(replay.report_contains(&uuid), "the audit knows nothing of the event");
         story.print_text(&format!(
@@ -322,23 +322,23 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Ends the time slot, at which the first hub backs up the private openings of its log entries at its peers.
-    fn wait_for_backup_at_peers(&mut self, clock: &ShiftedClock) -> Result<()> {
-        let size = self.network.hub(0).status()?.size;
+    fn trigger_and_await_peer_backup(&mut self, clock: &ShiftedClock) -> Result<()> {
+        let size = self.network.hub(0).fetch_status()?.size;
         clock.skip_a_slot()?;
         self.network.wait_for(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
-            Ok((hub.status()?.backed_up >= size).then_some(()))
+            Ok((hub.fetch_status()?.backed_up >= size).then_some(()))
         })?;
 
         // The removed hub receives no more leaves, so it would never converge.
-        self.network.stop(3)?;
-        self.network.wait_until_equal()
+        self.network.stop_hub(3)?;
+        self.network.wait_until_synchronised()
     }
 
     /// Has the auditor decrypt the first hub's backup from the second hub's bundle. Returns the resulting bundle.
     fn decrypt_backup_from_peer_bundle(&self) -> Result<PathBuf> {
         let peer_bundle = self.topology.root.join("kept");
         let opened_bundle = self.topology.root.join("opened");
-        self.network.hub(1).export(&peer_bundle)?;
+        self.network.hub(1).export_bundle(&peer_bundle)?;
 
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);

@@ -26,8 +26,8 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 use clients::{
     ARRIVAL_DEADLINE, Events, GROUP, ORGANISATION, PythonClientRunner, ReplayScriptOutput, SMALL_EVENTS,
-    TestAccountCredentials, add_account, add_account_in_organisation, add_reader_account, api_url_and_certificate,
-    skip_check,
+    TestAccountCredentials, add_account, add_account_in_organisation, add_reader_with_expectations, api_url_and_certificate,
+    skip_check_unless_required,
 };
 
 const AUSTRIA: usize = 0;
@@ -59,7 +59,7 @@ const READERS: [(&str, &str, &[&str]); 5] = [
 
 /// Publishes events at Austria, and tests Luxembourg's national API with each real client that is installed.
 pub(crate) fn run_national_api_scenario(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("The national side: MISP's own client reads a hub.");
@@ -69,7 +69,7 @@ pub(crate) fn run_national_api_scenario(directory: &Path) -> Result<()> {
 
     let group = founded.group.context("the group was not founded")?;
     let events = story
-        .run_step("Austria publishes events with mixed TLP levels", || publish_events(&network, directory, &group))?;
+        .run_step("Austria publishes events with mixed TLP levels", || publish_events_and_await_delivery(&network, directory, &group))?;
 
     let luxembourg = network.hub(LUXEMBOURG);
     match find_python(PYTHON) {
@@ -77,7 +77,7 @@ pub(crate) fn run_national_api_scenario(directory: &Path) -> Result<()> {
             let client = PythonClientRunner { python, hub: luxembourg, directory };
             run_pymisp_steps(&story, &client, &network.hub(AUSTRIA), &events)?;
         }
-        None => skip_check("PyMISP from PyPI", "pymisp")?,
+        None => skip_check_unless_required("PyMISP from PyPI", "pymisp")?,
     }
     run_optional_clients(&story, &network, directory, &events)?;
     network.stop_all()
@@ -88,14 +88,14 @@ fn run_optional_clients(story: &StepReporter, network: &Network<'_>, directory: 
     let luxembourg = network.hub(LUXEMBOURG);
     if let Some(python) = find_python(INTELMQ) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.run_step("IntelMQ collects events", || intelmq::check_collector(story, &client, events))?;
+        story.run_step("IntelMQ collects events", || intelmq::test_collector(story, &client, events))?;
         story.run_step("IntelMQ sends events, and collects them at Austria's hub", || {
-            intelmq::check_exchange(story, &client, &network.hub(AUSTRIA))
+            intelmq::test_exchange_between_hubs(story, &client, &network.hub(AUSTRIA))
         })?;
     }
     if let Some(python) = find_python(STIX) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.run_step("Programs of OASIS read STIX bundles", || stix::check_stix_bundles(story, &client, events))?;
+        story.run_step("Programs of OASIS read STIX bundles", || stix::test_reading_stix_bundles(story, &client, events))?;
     }
     if let Some(python) = find_python(SCHEMATHESIS) {
         story.run_step("Schemathesis tests the API against its OpenAPI description", || {
@@ -111,25 +111,25 @@ fn run_pymisp_steps(
     austria: &Hub<'_>,
     events: &Events,
 ) -> Result<()> {
-    story.run_step("PyMISP reads at Luxembourg's hub", || check_pymisp_reads(story, client, events))?;
-    story.run_step("PyMISP publishes there, and reads at Austria's", || publish_with_misp(story, client, austria))?;
+    story.run_step("PyMISP reads at Luxembourg's hub", || test_pymisp_reads(story, client, events))?;
+    story.run_step("PyMISP publishes there, and reads at Austria's", || test_pymisp_publishing_across_hubs(story, client, austria))?;
     story.run_step("A MISP server pulls", || replay_server_pull(story, client))?;
     story.run_step("PyMISP works on events, and a server pushes some", || {
-        writes::check_writes(story, client, austria)
+        writes::test_edits_contributions_and_pushes(story, client, austria)
     })?;
     story.run_step("PyMISP reports sightings", || {
-        sightings::check_sightings_and_rules(story, client, austria, &events.layered)
+        sightings::test_sightings_and_rules(story, client, austria, &events.layered)
     })?;
     story.run_step("Events from many tools survive a round trip", || {
-        round_trip::check_round_trip(story, client, austria)
+        round_trip::test_corpus_round_trip(story, client, austria)
     })?;
     story.run_step("PyMISP loads events with invalid fields", || {
-        invalid_events::check_invalid_events_load(story, client, austria)
+        invalid_events::test_invalid_events_load(story, client, austria)
     })
 }
 
 /// Publishes the events that the clients will read, and waits until Luxembourg has them all.
-fn publish_events(network: &Network<'_>, directory: &Path, group: &str) -> Result<Events> {
+fn publish_events_and_await_delivery(network: &Network<'_>, directory: &Path, group: &str) -> Result<Events> {
     let austria = network.hub(AUSTRIA);
     let events = Events { layered: fixture::uuid_of("layers"), secret: fixture::uuid_of("secret") };
     let small: Vec<Value> = (0..SMALL_EVENTS).map(|n| fixture::small(&format!("national {n}")).1).collect();
@@ -148,7 +148,7 @@ fn publish_events(network: &Network<'_>, directory: &Path, group: &str) -> Resul
         poll_until_some(&what, ARRIVAL_DEADLINE, || Ok(luxembourg.fetch_object(uuid)?.map(drop)))?;
     }
     poll_until_some("Luxembourg to have every event", ARRIVAL_DEADLINE, || {
-        Ok((luxembourg.status()?.objects >= SMALL_EVENTS as u64 + 2).then_some(()))
+        Ok((luxembourg.fetch_status()?.objects >= SMALL_EVENTS as u64 + 2).then_some(()))
     })?;
     Ok(events)
 }
@@ -157,8 +157,8 @@ fn find_python(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).map(PathBuf::from).filter(|python| python.is_file())
 }
 
-fn check_pymisp_reads(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
-    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_account(&client.hub, name, options, sees));
+fn test_pymisp_reads(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_with_expectations(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
         "event": events.layered,
@@ -167,19 +167,19 @@ fn check_pymisp_reads(story: &StepReporter, client: &PythonClientRunner<'_>, eve
         "values": fixture::LAYERS.map(fixture::layer_value),
     });
 
-    let output: ReadScriptOutput = client.run(READS, plan)?;
+    let output: ReadScriptOutput = client.run_script(READS, plan)?;
     ensure!(output.accounts == READERS.len(), "only {} accounts read", output.accounts);
     let ReadScriptOutput { accounts, checks } = output;
     story.print_text(&format!("{accounts} accounts, {checks} checks: each saw its layers and no trace of others."));
     Ok(())
 }
 
-fn publish_with_misp(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
+fn test_pymisp_publishing_across_hubs(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
     let writer = add_account(&client.hub, "duty@hub.example", "--kind person --publishes")?;
     let reader = add_account(&client.hub, "intern@hub.example", "--kind person")?;
     let remote_reader = add_account(other_hub, "duty@other.example", "--kind person")?;
     let (url, ca) = api_url_and_certificate(other_hub);
-    let output: PublishScriptOutput = client.run(
+    let output: PublishScriptOutput = client.run_script(
         PUBLISHES,
         json!({
             "key": writer.key,
@@ -202,7 +202,7 @@ fn replay_server_pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> 
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     let Ok(text) = std::fs::read_to_string(&transcript) else {
-        return skip_check("the recorded transcripts", "data");
+        return skip_check_unless_required("the recorded transcripts", "data");
     };
 
     let event =
@@ -212,7 +212,7 @@ fn replay_server_pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> 
     client.hub.publish(&file, &[])?;
 
     let added = add_account(&client.hub, "pull@hub.example", "--kind organisation")?;
-    let output: ReplayScriptOutput = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
+    let output: ReplayScriptOutput = client.run_script(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
     story.print_text(&format!(
         "Replayed {} calls of a real MISP 2.5: all responses have the expected structure.",
         output.repeated

@@ -48,7 +48,7 @@ permit (principal, action == Action::"release", resource);
 "#;
 
 /// Changes the consortium's policy and a national one while four hubs run, and checks who receives each event.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_policy_change_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -59,14 +59,14 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     let mut scenario = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
     story
-        .run_step("The consortium agrees on a policy", || scenario.check_agreed_policy(&story, &founded.consortium))?;
-    story.run_step("Austria adopts a national policy, and takes it back", || scenario.check_national_policy(&story))?;
-    story.run_step("The audit", || scenario.check_audit(&story, directory, &founded.consortium))?;
+        .run_step("The consortium agrees on a policy", || scenario.test_agreed_policy_rollout(&story, &founded.consortium))?;
+    story.run_step("Austria adopts a national policy, and takes it back", || scenario.test_policy_adoption_and_rollback(&story))?;
+    story.run_step("The audit", || scenario.export_and_audit_decisions(&story, directory, &founded.consortium))?;
 
     let mut scenario =
         PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
     story.run_step("Austria's database and journal are restored from before its national policy", || {
-        scenario.check_policy_after_restore(&story)
+        scenario.test_policy_after_restore(&story)
     })?;
     network.stop_all()
 }
@@ -80,12 +80,12 @@ struct PolicyScenario<'t, 'a> {
 
 impl PolicyScenario<'_, '_> {
     /// Checks that the auditor finds no fault in Austria's decisions.
-    fn check_audit(&mut self, story: &StepReporter, directory: &Path, consortium: &str) -> Result<()> {
+    fn export_and_audit_decisions(&mut self, story: &StepReporter, directory: &Path, consortium: &str) -> Result<()> {
         let bundle = directory.join("bundle-at");
-        self.network.wait_until_equal()?;
-        self.network.hub(AUSTRIA).export(&bundle)?;
+        self.network.wait_until_synchronised()?;
+        self.network.hub(AUSTRIA).export_bundle(&bundle)?;
 
-        let replay = audit::replay(self.programs, &[bundle], consortium, None)?;
+        let replay = audit::run_audit_replay(self.programs, &[bundle], consortium, None)?;
         let findings = replay.format_findings();
         ensure!(replay.code < FAULT_MIN && findings.is_empty(), "{}:{}", replay.verdict, findings);
         story.print_text(&format!(
@@ -97,7 +97,7 @@ impl PolicyScenario<'_, '_> {
 
     /// Puts a policy that excludes Estonia into the roster, and checks that Austria releases nothing until it has
     /// that policy.
-    fn check_agreed_policy(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
+    fn test_agreed_policy_rollout(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
         ensure!(
             self.publish_and_list_recipients()? == ["EE", "FR", "LU"],
             "before any agreement a GREEN event goes to everybody"
@@ -112,7 +112,7 @@ impl PolicyScenario<'_, '_> {
 
         // The others fetch it from whoever has it.
         self.network.hub(LUXEMBOURG).import_roster(&bundle)?;
-        self.wait_for_release_to(&["FR", "LU"])?;
+        self.retry_publish_and_check_recipients(&["FR", "LU"])?;
         story.print_text(
             "Nothing is released without the policy bundle that the new roster names. One hub imported it, and the others fetched it.",
         );
@@ -132,11 +132,11 @@ impl PolicyScenario<'_, '_> {
         let mut next = self.programs.command("cresset-pki");
         next.args(["roster", "next", "--policy"]).arg(&bundle).arg("--out").arg(&body);
         run_program(office.add_roster_arguments(&mut next, 1, consortium), &[0])?;
-        office.sign_and_assemble(&body, 2, consortium)?;
+        office.sign_and_assemble_roster(&body, 2, consortium)?;
         Ok(bundle)
     }
 
-    fn check_national_policy(&mut self, story: &StepReporter) -> Result<()> {
+    fn test_policy_adoption_and_rollback(&mut self, story: &StepReporter) -> Result<()> {
         let national = self.write_file("national.cedar", NATIONAL)?;
         let widening = self.write_file("widening.cedar", WIDENING)?;
         self.run_policy_command("adopt", Some(&national), &[0])?;
@@ -145,9 +145,9 @@ impl PolicyScenario<'_, '_> {
         self.run_policy_command("adopt", Some(&widening), &[1])?;
         ensure!(self.publish_and_list_recipients()? == ["FR"], "a policy that was refused changed something");
 
-        self.network.stop(AUSTRIA)?;
+        self.network.stop_hub(AUSTRIA)?;
         self.network.start_stopped_hub(AUSTRIA)?;
-        self.wait_for_release_to(&["FR"])?;
+        self.retry_publish_and_check_recipients(&["FR"])?;
 
         // A policy change is logged, so it must wait for the start-up check.
         self.network.wait_until_connected()?;
@@ -161,7 +161,7 @@ impl PolicyScenario<'_, '_> {
 
     /// Restores Austria to a state from before its national policy, and checks that nothing leaves against that
     /// policy.
-    fn check_policy_after_restore(&mut self, story: &StepReporter) -> Result<()> {
+    fn test_policy_after_restore(&mut self, story: &StepReporter) -> Result<()> {
         let national = self.adopt_policy_and_lose_it()?;
 
         // A publish accepted before the log is recovered is first evaluated under the old policy.
@@ -175,7 +175,7 @@ impl PolicyScenario<'_, '_> {
         // Once the policy is adopted again, France gets events and Luxembourg does not.
         self.network.wait_until_connected()?;
         self.run_policy_command("adopt", Some(&national), &[0])?;
-        self.wait_for_release_to(&["FR"])?;
+        self.retry_publish_and_check_recipients(&["FR"])?;
         if was_accepted {
             self.network
                 .wait_for(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.fetch_object(&early)?.map(drop)))?;
@@ -210,7 +210,7 @@ impl PolicyScenario<'_, '_> {
 
     /// Checks that Luxembourg has none of these events once everything is delivered.
     fn check_withheld_from_luxembourg(&mut self, uuids: &[String]) -> Result<()> {
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         for uuid in uuids {
             let copy = self.network.hub(LUXEMBOURG).fetch_object(uuid)?;
             ensure!(copy.is_none(), "Luxembourg has what the national policy holds");
@@ -228,9 +228,9 @@ impl PolicyScenario<'_, '_> {
         let old_journal = self.topology.root.join("old-journal");
 
         // Copy both while the hub is stopped.
-        self.network.stop(AUSTRIA)?;
-        disk::copy(&database, &old_database)?;
-        disk::copy(&journal, &old_journal)?;
+        self.network.stop_hub(AUSTRIA)?;
+        disk::copy_directory(&database, &old_database)?;
+        disk::copy_directory(&journal, &old_journal)?;
         self.network.start_stopped_hub(AUSTRIA)?;
         self.network.wait_until_connected()?;
 
@@ -239,12 +239,12 @@ impl PolicyScenario<'_, '_> {
         let national = self.write_file("national-2.cedar", NATIONAL)?;
         self.run_policy_command("adopt", Some(&national), &[0])?;
         ensure!(self.publish_and_list_recipients()? == ["FR"], "the national policy is not in force");
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
 
         // Crash the hub, and start it on the old copies.
-        self.network.kill(AUSTRIA)?;
-        disk::restore(&old_database, &database)?;
-        disk::restore(&old_journal, &journal)?;
+        self.network.kill_hub(AUSTRIA)?;
+        disk::replace_directory_with_copy(&old_database, &database)?;
+        disk::replace_directory_with_copy(&old_journal, &journal)?;
         self.network.start_stopped_hub(AUSTRIA)?;
         Ok(national)
     }
@@ -259,11 +259,11 @@ impl PolicyScenario<'_, '_> {
     fn publish_and_list_recipients(&mut self) -> Result<Vec<String>> {
         let (_, file) = self.write_next_event()?;
         let published = self.network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;
-        Ok(recipient_countries(published))
+        Ok(list_recipient_countries(published))
     }
 
     /// Waits until an event is released, and checks its recipients.
-    fn wait_for_release_to(&mut self, expected: &[&str]) -> Result<()> {
+    fn retry_publish_and_check_recipients(&mut self, expected: &[&str]) -> Result<()> {
         let (_, file) = self.write_next_event()?;
         let published = self.network.wait_for(AUSTRIA, "to release again", DEADLINE, |hub| {
             Ok(match hub.try_publish(&file, &["--lane", "urgent"])? {
@@ -271,7 +271,7 @@ impl PolicyScenario<'_, '_> {
                 PublishOutcome::Refused => None,
             })
         })?;
-        let got = recipient_countries(published);
+        let got = list_recipient_countries(published);
         ensure!(got == expected, "{got:?} got it, not {expected:?}");
         Ok(())
     }
@@ -289,7 +289,7 @@ impl PolicyScenario<'_, '_> {
 }
 
 /// The recipient countries, sorted.
-fn recipient_countries(published: PublishOutput) -> Vec<String> {
+fn list_recipient_countries(published: PublishOutput) -> Vec<String> {
     let hubs = published.objects.into_iter().flat_map(|object| object.hubs);
     let mut countries: Vec<String> = hubs.filter(|hub| !hub.released.is_empty()).map(|hub| hub.country).collect();
     countries.sort();

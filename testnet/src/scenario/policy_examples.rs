@@ -65,7 +65,7 @@ when { resource.kind == "victim-notification" && !principal.own };
 "#;
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("The example policies of the manual, each at a running hub.");
@@ -82,7 +82,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         next.args(["--roles", "EE=bridge"]);
         next.arg("--officer").arg(founding::keyholder_file(&topology.officers[0]));
         run_program(office.add_roster_arguments(&mut next, 1, &founded.consortium), &[0])?;
-        office.sign_and_assemble(&body, 2, &founded.consortium)?;
+        office.sign_and_assemble_roster(&body, 2, &founded.consortium)?;
         network.hubs().try_for_each(|hub| hub.import_roster(&office.roster_path(2)))
     })?;
     let examples = PolicyExamplesScenario {

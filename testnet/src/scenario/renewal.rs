@@ -54,7 +54,7 @@ const NEW_CERTIFICATE: &str = "the issuing desk gave a new certificate";
 /// End-to-end test of key changes during operation. While clients publish at Austria's hub, it replaces all its
 /// keys, moves to another token (key storage device), and outlasts an outage of the certificate authority. Nothing
 /// may be refused or lost, and the logs must still pass an audit.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_key_renewal_scenario(directory: &Path) -> Result<()> {
     let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
 
@@ -65,7 +65,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("New keys: Austria's hub changes every key that it has, while it publishes.");
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut scenario = RenewalScenario::open(&programs, &topology, &founded)?;
+    let mut scenario = RenewalScenario::start_with_issuing_service(&programs, &topology, &founded)?;
     let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
 
@@ -85,9 +85,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     // Everything that was acknowledged must still be there.
     story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut network, &observations))?;
     story.run_step("A certificate is revoked, and a roster overrules that", || {
-        scenario.check_revocation(&mut network)
+        scenario.test_revocation_and_roster_override(&mut network)
     })?;
-    story.run_step("The audit", || check_audit(&story, &programs, directory, &founded, &mut network))?;
+    story.run_step("The audit", || export_and_audit_all_hubs(&story, &programs, directory, &founded, &mut network))?;
     network.stop_all()
 }
 
@@ -102,7 +102,7 @@ struct RenewalScenario<'a> {
 }
 
 impl<'a> RenewalScenario<'a> {
-    fn open(programs: &'a Programs, topology: &'a Topology, founded: &'a FoundedConsortiumIds) -> Result<Self> {
+    fn start_with_issuing_service(programs: &'a Programs, topology: &'a Topology, founded: &'a FoundedConsortiumIds) -> Result<Self> {
         let port = ports::reserve_free_port()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
         office.start_issuing_service()?;
@@ -163,7 +163,7 @@ impl<'a> RenewalScenario<'a> {
     }
 
     /// Austria is given a list with Luxembourg's certificates, and refuses them until the officers sign any next version.
-    fn check_revocation(&mut self, network: &mut Network<'_>) -> Result<()> {
+    fn test_revocation_and_roster_override(&mut self, network: &mut Network<'_>) -> Result<()> {
         let programs = self.programs;
         let topology = self.topology;
         let luxembourg = &topology.hubs[LUXEMBOURG].domain;
@@ -171,7 +171,7 @@ impl<'a> RenewalScenario<'a> {
         network.hub(AUSTRIA).import_revocations(&list)?;
 
         let wait = |network: &mut Network<'_>, what: &str, peers: usize| {
-            network.wait_for(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.status()?.peers == peers).then_some(())))
+            network.wait_for(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.fetch_status()?.peers == peers).then_some(())))
         };
         wait(network, "Luxembourg to be refused", HUBS - 2)?;
 
@@ -190,14 +190,14 @@ impl<'a> RenewalScenario<'a> {
     }
 
     /// Advances the clock day by day with the issuing service stopped. Hubs must stay connected and keep publishing.
-    fn check_ca_outage(&mut self, network: &mut Network<'_>, clock: &ShiftedClock, clients: &Clients) -> Result<()> {
+    fn simulate_ca_outage_and_recovery(&mut self, network: &mut Network<'_>, clock: &ShiftedClock, clients: &Clients) -> Result<()> {
         let known: Vec<usize> = network.hubs().map(|hub| count_in_log(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
-        clock.set_ahead(AWAY_FROM)?;
+        clock.set_offset_days(AWAY_FROM)?;
         wait_for_more_objects(clients)?;
 
         self.desk.take().context("the issuing service is not running")?.stop()?;
         for day in 1..=AWAY_DAYS {
-            clock.set_ahead(AWAY_FROM + day)?;
+            clock.set_offset_days(AWAY_FROM + day)?;
             wait_for_more_objects(clients)?;
             network.wait_until_connected()?;
         }
@@ -217,7 +217,7 @@ impl<'a> RenewalScenario<'a> {
         clock: &ShiftedClock,
     ) -> Result<ClientObservations> {
         let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "away", Box::new(|| 0));
-        self.check_ca_outage(network, clock, &clients)?;
+        self.simulate_ca_outage_and_recovery(network, clock, &clients)?;
         check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
     }
 }
@@ -278,9 +278,9 @@ pub(super) fn check_nothing_lost(
     network: &mut Network<'_>,
     observations: &ClientObservations,
 ) -> Result<()> {
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     for hub in network.hubs() {
-        check_hub_has_everything(hub, observations)?;
+        check_hub_has_acknowledged_data(hub, observations)?;
     }
     story.print_text(&format!(
         "Every leaf of all {} objects is in all {HUBS} copies of the log.",
@@ -290,8 +290,8 @@ pub(super) fn check_nothing_lost(
 }
 
 /// Checks that a hub has every acknowledged leaf, and finds a sample of the objects.
-fn check_hub_has_everything(hub: Hub<'_>, observations: &ClientObservations) -> Result<()> {
-    let held: BTreeSet<String> = hub.leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
+fn check_hub_has_acknowledged_data(hub: Hub<'_>, observations: &ClientObservations) -> Result<()> {
+    let held: BTreeSet<String> = hub.fetch_all_leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
     for promise in &observations.promises {
         let hashes = promise.leaves.iter().filter_map(|leaf| leaf.hash.as_ref());
         let lost = hashes.filter(|hash| !held.contains(*hash)).count();
@@ -306,22 +306,22 @@ fn check_hub_has_everything(hub: Hub<'_>, observations: &ClientObservations) -> 
 }
 
 /// Lets an auditor judge the bundles of all hubs.
-pub(super) fn check_audit(
+pub(super) fn export_and_audit_all_hubs(
     story: &StepReporter,
     programs: &Programs,
     directory: &Path,
     founded: &FoundedConsortiumIds,
     network: &mut Network<'_>,
 ) -> Result<()> {
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     let mut bundles = Vec::new();
     for hub in network.hubs() {
         let bundle = directory.join(format!("bundle-{}", hub.site.country.to_lowercase()));
-        hub.export(&bundle)?;
+        hub.export_bundle(&bundle)?;
         bundles.push(bundle);
     }
 
-    let replay = audit::replay(programs, &bundles, &founded.consortium, None)?;
+    let replay = audit::run_audit_replay(programs, &bundles, &founded.consortium, None)?;
     ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
     story.print_text(&format!("{}: every signature verifies under the keys of its time.", replay.verdict));
     Ok(())

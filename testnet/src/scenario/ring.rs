@@ -32,7 +32,7 @@ const UNCHANGED: &str = "/events/index 304";
 /// Connects five hubs to a MISP server each, links the servers in a ring, and checks that everything arrives
 /// exactly once.
 pub(crate) fn run_misp_ring_scenario(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("A ring: five hubs with a MISP each, and the MISPs linked among themselves.");
@@ -45,7 +45,7 @@ pub(crate) fn run_misp_ring_scenario(directory: &Path) -> Result<()> {
     run_unlinked_steps(&story, &network, &servers)?;
     run_linked_steps(&story, &mut network, &servers, &countries, directory)?;
     story.run_step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
-        clients::check_push_and_pull(directory, &network.hub(0), &network.hub(1))
+        clients::test_push_and_pull(directory, &network.hub(0), &network.hub(1))
     })?;
     network.stop_all()
 }
@@ -64,11 +64,11 @@ fn run_unlinked_steps(story: &StepReporter, network: &Network<'_>, servers: &Moc
     story.run_step("One event crosses from MISP to MISP through the hubs alone", || {
         let (uuid, event) = build_event("AT", "first");
         servers.all[0].publish(event)?;
-        network.hub(0).run(&["misp", "test", "national"], &[0])?;
+        network.hub(0).run_cli(&["misp", "test", "national"], &[0])?;
         servers.all.iter().try_for_each(|misp| wait_for_event(misp, &uuid))
     })?;
     story
-        .run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || check_attributes_disappear(servers))
+        .run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || test_attribute_removal_propagates(servers))
 }
 
 /// Tests that events do not loop when countries also link their MISP servers directly. Each hub synchronises with
@@ -82,9 +82,9 @@ fn run_linked_steps(
     directory: &Path,
 ) -> Result<()> {
     story.run_step("Link the MISPs in a ring, and publish everywhere", || {
-        check_ring_delivery(countries, network, servers)
+        test_ring_delivery(countries, network, servers)
     })?;
-    story.run_step("A next version replaces the one before everywhere", || check_next_version(servers))?;
+    story.run_step("A next version replaces the one before everywhere", || test_next_version_propagates(servers))?;
 
     // This event must not travel round the ring, which is checked further down.
     let addressed = story.run_step("Austria sends an event under TLP:AMBER+STRICT to Luxembourg alone", || {
@@ -94,7 +94,7 @@ fn run_linked_steps(
     // A loop would show as traffic that never ends, or as a second copy.
     story.run_step("Silence", || check_no_duplicates(story, network, servers))?;
     story.run_step("Austria's hub restarts without sending anything twice", || {
-        network.stop(0)?;
+        network.stop_hub(0)?;
         network.start_stopped_hub(0)?;
         network.wait_until_connected()?;
         check_no_duplicates(story, network, servers)
@@ -102,13 +102,13 @@ fn run_linked_steps(
 
     // Only now that all traffic has ended does the absence of an event prove something.
     story.run_step("Events restricted to one organisation stayed there", || {
-        check_restricted_events(countries, servers, &addressed)
+        check_restricted_events_not_leaked(countries, servers, &addressed)
     })?;
-    story.run_step("A sighting from Luxembourg arrives everywhere once", || check_sighting(network, servers))
+    story.run_step("A sighting from Luxembourg arrives everywhere once", || test_sighting_arrives_everywhere_once(network, servers))
 }
 
 /// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
-fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
+fn test_attribute_removal_propagates(servers: &MockMispServers) -> Result<()> {
     let (uuid, mut event) = build_event("AT", "first");
     let first = event["Event"]["Attribute"][0].take();
     let fields = json!({ "uuid": fixture::uuid_of("second of first"), "value": "second.example.org" });
@@ -158,7 +158,7 @@ fn wait_for_deletion(servers: &MockMispServers, uuid: &str, attribute: &Value) -
 }
 
 /// Links the servers, publishes at each, and waits until every server and hub has every event.
-fn check_ring_delivery(countries: &[String], network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+fn test_ring_delivery(countries: &[String], network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     servers.link_in_a_ring()?;
     publish_everywhere(countries, servers)?;
     wait_for_all_events(countries, servers)?;
@@ -167,13 +167,13 @@ fn check_ring_delivery(countries: &[String], network: &Network<'_>, servers: &Mo
     let total = (HUBS * EVENTS + 1) as u64;
     for hub in network.hubs() {
         poll_until_some(&format!("{total} events at the hub of {}", hub.site.name), ARRIVAL_DEADLINE, || {
-            Ok((hub.status()?.objects >= total).then_some(()))
+            Ok((hub.fetch_status()?.objects >= total).then_some(()))
         })?;
     }
     Ok(())
 }
 
-fn check_next_version(servers: &MockMispServers) -> Result<()> {
+fn test_next_version_propagates(servers: &MockMispServers) -> Result<()> {
     let (uuid, mut event) = build_event("LU", "0");
     event["Event"]["timestamp"] = json!("1790009999");
     servers.all[1].publish(event)?;
@@ -199,7 +199,7 @@ fn send_addressed_event(network: &Network<'_>, servers: &MockMispServers, direct
     Ok(uuid)
 }
 
-fn check_restricted_events(countries: &[String], servers: &MockMispServers, addressed: &str) -> Result<()> {
+fn check_restricted_events_not_leaked(countries: &[String], servers: &MockMispServers, addressed: &str) -> Result<()> {
     let holders = servers.all.iter().map(|misp| misp.event(addressed).is_some());
     ensure!(holders.eq([true, true, false, false, false]), "an addressed event is somewhere else");
 
@@ -210,7 +210,7 @@ fn check_restricted_events(countries: &[String], servers: &MockMispServers, addr
     Ok(())
 }
 
-fn check_sighting(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+fn test_sighting_arrives_everywhere_once(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     let (uuid, event) = build_event("AT", "0");
     let sighting = json!({
         "uuid": fixture::uuid_of("sighting"), "attribute_uuid": event["Event"]["Attribute"][0]["uuid"],
@@ -279,15 +279,15 @@ fn count_traffic(network: &Network<'_>, servers: &MockMispServers) -> Result<Rin
     // A neighbour offers all its events in each round, as real servers do.
     let is_routine = |call: &str| [UNCHANGED, "/events/filterEventIdsForPush 200"].contains(&call);
     let calls = servers.all.iter().map(|misp| {
-        let calls = misp.calls().into_iter();
+        let calls = misp.call_counts().into_iter();
         calls.filter(|((caller, call), _)| !(is_poll(call) || *caller == "neighbour" && is_routine(call))).collect()
     });
 
     let published =
-        |hub: Hub<'_>| Ok(hub.leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count());
+        |hub: Hub<'_>| Ok(hub.fetch_all_leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count());
     Ok(RingTrafficCounts {
         calls: calls.collect(),
-        objects: network.hubs().map(|hub| Ok(hub.status()?.objects)).collect::<Result<_>>()?,
+        objects: network.hubs().map(|hub| Ok(hub.fetch_status()?.objects)).collect::<Result<_>>()?,
         published: network.hubs().map(published).collect::<Result<_>>()?,
     })
 }
@@ -317,7 +317,7 @@ fn wait_for_idle_polls(servers: &MockMispServers) -> Result<()> {
 /// For each server, how often its hub has polled it and found no change.
 fn count_idle_polls(servers: &MockMispServers) -> Vec<usize> {
     let idle_poll = ("hub", UNCHANGED.to_owned());
-    servers.all.iter().map(|misp| misp.calls().get(&idle_poll).copied().unwrap_or_default()).collect()
+    servers.all.iter().map(|misp| misp.call_counts().get(&idle_poll).copied().unwrap_or_default()).collect()
 }
 
 /// Waits until the network is idle, then checks the event counts.
@@ -333,7 +333,7 @@ fn check_no_duplicates(story: &StepReporter, network: &Network<'_>, servers: &Mo
     for (n, misp) in servers.all.iter().enumerate() {
         // Its own secret, and the one that Austria and Luxembourg share.
         let expected = total + 1 + usize::from(n < 2);
-        ensure!(misp.len() == expected, "{} events at {}, not {expected}", misp.len(), misp.url);
+        ensure!(misp.event_count() == expected, "{} events at {}, not {expected}", misp.event_count(), misp.url);
     }
     check_sample_is_stored_once(network)?;
 

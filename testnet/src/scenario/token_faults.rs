@@ -51,7 +51,7 @@ const FAULTS: [InjectedTokenFault; 7] = [
 
 /// Makes Austria's token fail in each way `rounds` times while clients publish, and checks that nothing is lost or
 /// invalid.
-pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
+pub(crate) fn run_token_fault_scenario(directory: &Path, rounds: usize) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -66,15 +66,15 @@ pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
 
     story.run_step("Nothing is lost", || renewal::check_nothing_lost(&story, &mut network, &observations))?;
     story.run_step("Nothing wrong has left the hub", || {
-        check_nobody_is_accused(&network)?;
-        renewal::check_audit(&story, &programs, directory, &founded, &mut network)
+        check_no_protocol_violation_logged(&network)?;
+        renewal::export_and_audit_all_hubs(&story, &programs, directory, &founded, &mut network)
     })?;
 
     network.stop_all()
 }
 
 /// Checks that no hub has logged a breach of the protocol.
-fn check_nobody_is_accused(network: &Network<'_>) -> Result<()> {
+fn check_no_protocol_violation_logged(network: &Network<'_>) -> Result<()> {
     for hub in network.hubs() {
         let log = std::fs::read_to_string(hub.site.log_file())?;
         ensure!(!log.contains(ACCUSATION), "{} was sent something that does not verify", hub.site.name);
@@ -187,11 +187,11 @@ impl FailingToken {
         fault: &InjectedTokenFault,
         network: &mut Network<'_>,
     ) -> Result<Duration> {
-        let peers = network.hub(AUSTRIA).status()?.peers;
+        let peers = network.hub(AUSTRIA).fetch_status()?.peers;
         self.start_fault_and_wait(fault)?;
 
         // The hub must keep answering, and keep its connections, while its token fails.
-        let status = network.hub(AUSTRIA).status().context("the hub does not answer meanwhile")?;
+        let status = network.hub(AUSTRIA).fetch_status().context("the hub does not answer meanwhile")?;
         ensure!(status.peers == peers, "of {peers} connections {} are left", status.peers);
 
         let ended = Instant::now();
@@ -201,7 +201,7 @@ impl FailingToken {
         }
 
         network.wait_for(AUSTRIA, "Austria to sign again", PATIENCE, |hub| {
-            Ok((hub.status()?.signed_size > status.signed_size).then_some(()))
+            Ok((hub.fetch_status()?.signed_size > status.signed_size).then_some(()))
         })?;
         Ok(ended.elapsed())
     }

@@ -19,8 +19,8 @@ const SILENCE: Duration = Duration::from_secs(6);
 
 /// Bridges three consortia with each other, and checks that an event and its withdrawal reach each once and do not
 /// loop.
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_bridge_ring_scenario(directory: &Path) -> Result<()> {
+    let programs = Programs::locate_without_token()?;
     let mut topologies = Vec::new();
     for (name, countries) in &SIDES {
         topologies.push(consortium::create_topology(directory, name, countries)?);
@@ -29,17 +29,17 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Three consortia in a ring of bridges, with a transfer in each direction.");
 
     let mut sides = story.run_step("Create three consortia", || {
-        let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
+        let start = |((name, _), topology)| Consortium::create_and_start(name, &programs, topology);
         SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
     })?;
     story.run_step("Each lists the others, and sends to both", || bridge_all_consortia(&mut sides))?;
-    run_steps(&story, &mut sides, directory)?;
+    run_publish_and_withdrawal_steps(&story, &mut sides, directory)?;
 
     sides.iter_mut().try_for_each(|side| side.network.stop_all())
 }
 
 /// Publishes an event on each side and withdraws the first, checking for loops after both.
-fn run_steps(story: &StepReporter, sides: &mut [Consortium<'_>], directory: &Path) -> Result<()> {
+fn run_publish_and_withdrawal_steps(story: &StepReporter, sides: &mut [Consortium<'_>], directory: &Path) -> Result<()> {
     let uuids = story.run_step("Each publishes an event", || {
         let uuids = publish_on_each_side(sides, directory)?;
         check_no_loop(story, sides, &uuids, None)?;
@@ -132,8 +132,8 @@ fn check_one_copy_of_each(hub: Hub<'_>, uuids: &[String]) -> Result<()> {
 fn check_links_and_list_last_files(sides: &[Consortium<'_>], withdrawing_side: Option<&str>) -> Result<Vec<Value>> {
     let mut last_files = Vec::new();
     for (from, to) in list_links(sides) {
-        let sent = consortium::outgoing_status(from.hub(BRIDGE), to.name)?;
-        let arrived = consortium::incoming_status(to.hub(BRIDGE), from.name)?;
+        let sent = consortium::fetch_outgoing_transfer_status(from.hub(BRIDGE), to.name)?;
+        let arrived = consortium::fetch_incoming_transfer_status(to.hub(BRIDGE), from.name)?;
 
         let withdrawals = u64::from(withdrawing_side == Some(from.name));
         let totals = &arrived["totals"];

@@ -43,9 +43,9 @@ struct UpgradePublishes {
 /// End-to-end test of upgrading. Three hubs start with the older programs in the directories `from`, taken in turn,
 /// and are upgraded one by one while they publish. Then the current programs run on the archived data of each
 /// earlier release in `releases`. Finally, the upgraded hubs' logs must pass an audit.
-pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
+pub(crate) fn run_upgrade_scenario(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
     ensure!(from.len() <= HUBS, "there are {HUBS} hubs, so --from can be given {HUBS} times at most");
-    let current = Programs::with_keys_in_files()?;
+    let current = Programs::locate_without_token()?;
     let old = from.iter().map(|from| Programs::from_directory(from)).collect::<Result<Vec<_>>>()?;
     let releases = find_frozen_releases(releases)?;
     if old.is_empty() {
@@ -67,16 +67,16 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     }
 
     // A file of 2 MiB, to be shared while old and new hubs run side by side.
-    let recording = SparseTestFile::write(directory.join("recording.h5"), 2)?;
+    let recording = SparseTestFile::create(directory.join("recording.h5"), 2)?;
     run_rolling_upgrade(&story, &mut network, &office, &consortium, &recording)?;
 
     // The audit must cover everything up to now.
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
     // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
-    check_earlier_releases(&story, &current, &old, &releases, directory)?;
+    test_compatibility_with_earlier_releases(&story, &current, &old, &releases, directory)?;
 
     story.run_step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
-        audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
+        audit::export_bundles_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
         story.print_text("WITNESSED.");
         Ok(())
     })?;
@@ -115,14 +115,14 @@ fn run_rolling_upgrade<'a>(
         upgrade_under_load(story, network, office.programs, directory, recording)
     })?;
     story.run_step("The others fetch the attachment whose manifest they got before their upgrade", || {
-        check_attachment_is_fetched(network, &attachment, recording, directory)
+        fetch_and_verify_attachment(network, &attachment, recording, directory)
     })?;
     story.run_step("The officers raise the wire version", || raise_wire_version(story, network, office, consortium))?;
     story.run_step("Nothing acknowledged is lost", || check_nothing_lost(story, network, &loads))
 }
 
 /// Runs the current programs on the data of the frozen `releases`, and beside hubs with the `old` programs.
-fn check_earlier_releases(
+fn test_compatibility_with_earlier_releases(
     story: &StepReporter,
     current: &Programs,
     old: &[Programs],
@@ -132,15 +132,15 @@ fn check_earlier_releases(
     for release in releases {
         let name = release.file_name().unwrap_or_default();
         story.run_step(&format!("The current programs run on the data of release {}", name.display()), || {
-            stored::check_release_data(story, current, release, &directory.join(name))
+            stored::test_running_on_release_data(story, current, release, &directory.join(name))
         })?;
     }
     story.run_step("Hubs that are not upgraded, beside a bridge and private matching", || {
-        partners::check_old_hubs_keep_working(story, current, old, &directory.join("partners"))
+        partners::test_old_hubs_keep_working(story, current, old, &directory.join("partners"))
     })
 }
 
-fn check_attachment_is_fetched(
+fn fetch_and_verify_attachment(
     network: &mut Network<'_>,
     id: &str,
     original: &SparseTestFile,
@@ -148,7 +148,7 @@ fn check_attachment_is_fetched(
 ) -> Result<()> {
     let copy = directory.join("saved.h5");
     for n in 1..HUBS {
-        network.wait_until_equal()?;
+        network.wait_until_synchronised()?;
         release_if_held(network.hub(n), id)?;
         wait_for_manifest(network, n, id)?;
         run_program(network.hub(n).command(&["attachment", "get", id, "--out"]).arg(&copy), &[0])?;
@@ -175,13 +175,13 @@ fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
     let queue: Value = hub.run_json(&["review", "list"])?;
     let cases = queue["cases"].as_array().into_iter().flatten();
     for case in cases.filter(|case| case["uuid"] == uuid && case["reason"] == "format") {
-        hub.run(&["review", "release", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
+        hub.run_cli(&["review", "release", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
     }
     Ok(())
 }
 
 fn restart_with_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Programs) -> Result<()> {
-    network.stop(n)?;
+    network.stop_hub(n)?;
     network.set_programs(n, programs);
     network.start_stopped_hub(n)
 }
@@ -347,7 +347,7 @@ fn sign_roster_with_wire_version(office: &TestPkiAdmin<'_>, consortium: &str, ve
     let mut next = office.programs.command("cresset-pki");
     next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
     run_program(office.add_roster_arguments(&mut next, roster - 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, roster, consortium)?;
+    office.sign_and_assemble_roster(&body, roster, consortium)?;
     Ok(office.roster_path(roster))
 }
 
@@ -362,7 +362,7 @@ fn raise_wire_version(
     set_wire_version(network, office, consortium, &before["supported"])?;
 
     let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     crash::check_acknowledged_data_present(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;
     story.print_text(&format!(
         "From {} to {} at every hub; objects go on arriving.",
@@ -374,7 +374,7 @@ fn raise_wire_version(
 fn check_nothing_lost(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
         crash::check_acknowledged_data_present(network, n, &load.promises)?;
-        check_red_values(network, n, &load.red)?;
+        check_red_reaches_only_recipient(network, n, &load.red)?;
         story.print_text(&format!(
             "{}: {} events acknowledged and at every hub, their TLP:RED values at the named hub only; {} refused while it was down.",
             network.hub(n).site.name,
@@ -386,7 +386,7 @@ fn check_nothing_lost(story: &StepReporter, network: &mut Network<'_>, loads: &[
 }
 
 /// Checks that the TLP:RED `values` of `publisher` are at the next hub, and not at the third.
-fn check_red_values(network: &mut Network<'_>, publisher: usize, values: &[String]) -> Result<()> {
+fn check_red_reaches_only_recipient(network: &mut Network<'_>, publisher: usize, values: &[String]) -> Result<()> {
     let recipient = (publisher + 1) % HUBS;
     let other = network.hub((publisher + 2) % HUBS);
     for value in values {
@@ -401,6 +401,6 @@ fn check_red_values(network: &mut Network<'_>, publisher: usize, values: &[Strin
 }
 
 fn fetch_wire_versions(hub: Hub<'_>) -> Result<Value> {
-    let mut status: Value = serde_json::from_slice(&hub.run(&["--json", "status"], &[0])?.stdout)?;
+    let mut status: Value = serde_json::from_slice(&hub.run_cli(&["--json", "status"], &[0])?.stdout)?;
     Ok(status["wire_version"].take())
 }

@@ -38,8 +38,8 @@ const INCOMPLETE: i32 = 12;
 
 /// Withdraws an event with personal data from three hubs, and checks that neither an absence nor a restore brings
 /// it back.
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let mut programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_withdrawal_scenario(directory: &Path) -> Result<()> {
+    let mut programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     // Without a C compiler, fall back to the real clock.
     programs.clock = ShiftedClock::create_early_in_slot(directory).ok();
@@ -56,23 +56,23 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut scenario =
         WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held_uuid: held };
 
-    run_steps(&story, &programs, &mut scenario)?;
+    run_withdrawal_and_restore_steps(&story, &programs, &mut scenario)?;
     scenario.network.stop_all()
 }
 
 /// Publishes and withdraws the event, then restores a recipient and the owner.
-fn run_steps(story: &StepReporter, programs: &Programs, scenario: &mut WithdrawalScenario<'_>) -> Result<()> {
-    story.run_step("Every hub serves the event, and makes a backup", || scenario.publish_and_back_up())?;
-    story.run_step("Austria withdraws it while Luxembourg is away", || scenario.check_withdrawal())?;
+fn run_withdrawal_and_restore_steps(story: &StepReporter, programs: &Programs, scenario: &mut WithdrawalScenario<'_>) -> Result<()> {
+    story.run_step("Every hub serves the event, and makes a backup", || scenario.prepare_events_backups_and_hold())?;
+    story.run_step("Austria withdraws it while Luxembourg is away", || scenario.test_withdrawal_with_hub_offline())?;
     story.run_step("Luxembourg complies before it serves, and keeps another event on a legal ground", || {
-        scenario.check_returning_hub_complies()
+        scenario.test_returning_hub_complies()
     })?;
 
     story
-        .run_step("Estonia is restored from its older backup", || scenario.check_restore_keeps_withdrawal(RESTORED))?;
-    story.run_step("The audit is clean, and shows the destruction", || scenario.check_audit(programs))?;
+        .run_step("Estonia is restored from its older backup", || scenario.test_restore_keeps_withdrawal(RESTORED))?;
+    story.run_step("The audit is clean, and shows the destruction", || scenario.export_and_audit_all_hubs(programs))?;
     story.run_step("Austria, the owner, is restored from its older backup", || {
-        scenario.check_restore_keeps_withdrawal(OWNER)
+        scenario.test_restore_keeps_withdrawal(OWNER)
     })?;
     story.run_step("No answer and no file of any hub has the canary", || {
         (0..HUBS).try_for_each(|n| scenario.check_canary_is_gone(n))
@@ -94,20 +94,20 @@ struct WithdrawalScenario<'a> {
 impl WithdrawalScenario<'_> {
     /// Publishes both events, checks that every hub serves the canary, makes backups, and puts the other event
     /// under a legal hold.
-    fn publish_and_back_up(&mut self) -> Result<()> {
-        self.publish_events()?;
+    fn prepare_events_backups_and_hold(&mut self) -> Result<()> {
+        self.publish_events_and_await_delivery()?;
         for n in 0..HUBS {
             // Otherwise the later searches would prove nothing.
             ensure!(self.find_outputs_containing_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
             self.network.hub(n).backup(&self.backup_path(n))?;
         }
 
-        self.network.hub(AWAY).run(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
+        self.network.hub(AWAY).run_cli(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
         Ok(())
     }
 
     /// Publishes the event with the canary and the one for the legal hold, and waits for their delivery.
-    fn publish_events(&mut self) -> Result<()> {
+    fn publish_events_and_await_delivery(&mut self) -> Result<()> {
         let (_, mut event) = fixture::small(CANARY);
         let attribute =
             |value, label| json!({ "type": "domain", "to_ids": true, "value": value, "Tag": [{ "name": label }] });
@@ -123,17 +123,17 @@ impl WithdrawalScenario<'_> {
             self.network
                 .wait_for(n, "the event", DEADLINE, |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())))?;
         }
-        self.network.wait_until_equal()
+        self.network.wait_until_synchronised()
     }
 
-    fn check_withdrawal(&mut self) -> Result<()> {
+    fn test_withdrawal_with_hub_offline(&mut self) -> Result<()> {
         let owner = self.network.hub(OWNER);
         let refusal =
-            |hub: Hub<'_>, uuid: &str, code| hub.run(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code]);
+            |hub: Hub<'_>, uuid: &str, code| hub.run_cli(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code]);
         refusal(self.network.hub(RESTORED), &self.uuid, 1)?;
         refusal(owner, &fixture::small("unknown").0, NOT_FOUND)?;
 
-        self.network.stop(AWAY)?;
+        self.network.stop_hub(AWAY)?;
         withdraw(owner, &self.uuid, "personal-data", "names a customer")?;
         withdraw(owner, &self.held_uuid, "source-protection", "names a source")?;
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "unreachable"), (RESTORED, "scheduled")])?;
@@ -145,7 +145,7 @@ impl WithdrawalScenario<'_> {
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(RESTORED, "destroyed")])
     }
 
-    fn check_returning_hub_complies(&mut self) -> Result<()> {
+    fn test_returning_hub_complies(&mut self) -> Result<()> {
         self.network.start_stopped_hub(AWAY)?;
         ensure!(
             self.network.hub(AWAY).fetch_object(&self.uuid)?.is_none(),
@@ -154,7 +154,7 @@ impl WithdrawalScenario<'_> {
         self.check_canary_is_gone(AWAY)?;
         self.network
             .hub(AWAY)
-            .run(&["withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
+            .run_cli(&["withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])?;
         wait_for_receipts(&mut self.network, OWNER, &self.held_uuid, &[(AWAY, "held"), (RESTORED, "scheduled")])?;
         print_receipts(self.network.hub(OWNER), &self.held_uuid)
@@ -164,33 +164,33 @@ impl WithdrawalScenario<'_> {
     /// again.
     ///
     /// The whole data directory is lost, so the backup brings the data keys back too.
-    fn check_restore_keeps_withdrawal(&mut self, n: usize) -> Result<()> {
+    fn test_restore_keeps_withdrawal(&mut self, n: usize) -> Result<()> {
         let hub = self.network.hub(n);
         let backup = self.backup_path(n);
 
-        self.network.wait_until_equal()?;
-        self.network.stop(n)?;
-        disk::remove(&hub.site.data_directory())?;
-        hub.run(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
+        self.network.wait_until_synchronised()?;
+        self.network.stop_hub(n)?;
+        disk::remove_directory(&hub.site.data_directory())?;
+        hub.run_cli(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
 
         // The event must stay hidden even before `recover` has run.
         self.network.start_stopped_hub(n)?;
         ensure!(hub.fetch_object(&self.uuid)?.is_none(), "the restored hub served the withdrawn event");
         self.check_canary_is_gone(n)?;
 
-        self.network.stop(n)?;
+        self.network.stop_hub(n)?;
         hub.recover()?;
         self.network.start_stopped_hub(n)?;
         self.network.wait_until_connected()?;
-        self.check_destroyed_again(n)
+        self.test_restored_copy_is_destroyed(n)
     }
 
     /// Checks that the restored hub `n` destroys the event again, and that the owner has both recipients' receipts.
-    fn check_destroyed_again(&mut self, n: usize) -> Result<()> {
+    fn test_restored_copy_is_destroyed(&mut self, n: usize) -> Result<()> {
         let hub = self.network.hub(n);
         if n == OWNER {
             // The owner has erased its copy again because of the ERASE leaves in its log.
-            hub.run(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
+            hub.run_cli(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
         } else {
             destroy_copy_once_withdrawn(&mut self.network, n, &self.uuid)?;
         }
@@ -198,13 +198,13 @@ impl WithdrawalScenario<'_> {
     }
 
     /// Checks that the audit is clean, shows the destruction at each hub, and still lists who was given the event.
-    fn check_audit(&mut self, programs: &Programs) -> Result<()> {
+    fn export_and_audit_all_hubs(&mut self, programs: &Programs) -> Result<()> {
         let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         for (hub, bundle) in self.network.hubs().zip(&bundles) {
-            hub.export(bundle)?;
+            hub.export_bundle(bundle)?;
         }
-        let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
+        let replay = audit::run_audit_replay(programs, &bundles, &self.consortium, None)?;
         ensure!(replay.code < INCOMPLETE, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
         self.check_audit_queries(programs, &bundles)
     }
@@ -250,7 +250,7 @@ impl WithdrawalScenario<'_> {
         let hub = self.network.hub(n);
         let mut found = Vec::new();
         for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {
-            if has_canary(&hub.run(command, &[0, NOT_FOUND])?.stdout) {
+            if has_canary(&hub.run_cli(command, &[0, NOT_FOUND])?.stdout) {
                 found.push(command.join(" "));
             }
         }
@@ -267,7 +267,7 @@ impl WithdrawalScenario<'_> {
     /// Calls each reading route in the OpenAPI description of hub `n`, and returns those that answer with the canary.
     fn find_canary_in_routes(&self, n: usize) -> Result<Vec<String>> {
         let hub = self.network.hub(n);
-        let description: Value = serde_json::from_slice(&hub.run(&["openapi"], &[0])?.stdout)?;
+        let description: Value = serde_json::from_slice(&hub.run_cli(&["openapi"], &[0])?.stdout)?;
 
         let mut requests = Vec::new();
         for (path, methods) in description["paths"].as_object().context("no routes")? {
@@ -317,7 +317,7 @@ fn fill_path_parameters(path: &str, value: &str) -> String {
 async fn fetch_body(client: &Client, method: Method, target: &str) -> Result<Vec<u8>> {
     loop {
         let body = if method == Method::POST { "{}" } else { "" };
-        let response = client.request(method.clone(), target).body(body).send().await?;
+        let response = client.build_authenticated_request(method.clone(), target).body(body).send().await?;
         // A failed search would pass for one that finds no canary.
         ensure!(response.status() != StatusCode::INTERNAL_SERVER_ERROR, "`{target}` fails with status 500");
         if response.status() != StatusCode::TOO_MANY_REQUESTS {

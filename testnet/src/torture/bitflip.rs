@@ -77,7 +77,7 @@ pub(super) fn run_database_corruption_rounds(plan: &Plan<'_>) -> Result<()> {
     let subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("bitflip.jsonl"), plan.seed)?;
     let home = plan.directory.join("bitflip");
-    prepare_data(&subject, &home, journal.rounds())?;
+    prepare_data_directories(&subject, &home, journal.rounds())?;
 
     let network = Network::start(&subject.programs, &subject.topology, DaemonLifetime::Story)?;
     let mut test = BitflipTest { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
@@ -97,7 +97,7 @@ pub(super) fn run_database_corruption_rounds(plan: &Plan<'_>) -> Result<()> {
 }
 
 /// Puts the hubs' data below `home`. A run that resumes after `finished` rounds keeps it; a new one starts afresh.
-fn prepare_data(subject: &HubUnderTest, home: &Path, finished: &[Round]) -> Result<()> {
+fn prepare_data_directories(subject: &HubUnderTest, home: &Path, finished: &[Round]) -> Result<()> {
     if finished.is_empty() && home.exists() {
         std::fs::remove_dir_all(home)?;
     }
@@ -106,7 +106,7 @@ fn prepare_data(subject: &HubUnderTest, home: &Path, finished: &[Round]) -> Resu
     }
     if !finished.is_empty() {
         // The interrupted round may have left its damage.
-        subject.hub().repair()?;
+        subject.hub().repair_database()?;
     }
     Ok(())
 }
@@ -136,19 +136,19 @@ impl BitflipTest<'_> {
     }
 
     fn run_round(&mut self, before: &[Round], number: usize, random: &mut SeededRandom) -> Result<Round> {
-        let own = self.publish(VICTIM, &format!("bitflip {number}"), OBJECTS)?;
-        let received = self.publish(NEIGHBOUR, &format!("bitflip {number} elsewhere"), OBJECTS)?;
+        let own = self.publish_until_acknowledged(VICTIM, &format!("bitflip {number}"), OBJECTS)?;
+        let received = self.publish_until_acknowledged(NEIGHBOUR, &format!("bitflip {number} elsewhere"), OBJECTS)?;
         let earlier = before.iter().flat_map(|round| [&round.own, &round.received]);
         let promises: Vec<AcknowledgedObject> =
             earlier.chain([&own, &received]).flat_map(|heard| heard.promises.iter().cloned()).collect();
 
-        self.network.wait_until_equal()?;
-        self.check_all_served(&promises)?;
+        self.network.wait_until_synchronised()?;
+        self.wait_until_all_served(&promises)?;
         self.subject.hub().backup(&self.backups)?;
         self.stop_when_replicated()?;
 
         let flips = rot::corrupt_bytes(&self.subject.site().data_directory().join("db"), FLIPS, random)?;
-        let round = self.check_recovery(own, &promises, number);
+        let round = self.repair_and_check_recovery(own, &promises, number);
         let round = round.with_context(|| format!("changed bytes: {}", flips.join(" ")))?;
         Ok(Round { flips, received, ..round })
     }
@@ -161,8 +161,8 @@ impl BitflipTest<'_> {
         let read_fence = || std::fs::read(&fence).with_context(|| format!("cannot read `{}`", fence.display()));
         for _ in 0..STOPS_MAX {
             let before = read_fence()?;
-            self.network.wait_until_equal()?;
-            self.network.stop(VICTIM)?;
+            self.network.wait_until_synchronised()?;
+            self.network.stop_hub(VICTIM)?;
             if read_fence()? == before {
                 return Ok(());
             }
@@ -176,7 +176,7 @@ impl BitflipTest<'_> {
     /// be, from a backup. `promises` are the acknowledged objects that must survive, and `own` is what this hub's
     /// clients saw in round `number`. Returns the round's statistics, in which the caller fills in `flips` and
     /// `received`.
-    fn check_recovery(
+    fn repair_and_check_recovery(
         &mut self,
         mut own: ClientObservations,
         promises: &[AcknowledgedObject],
@@ -184,7 +184,7 @@ impl BitflipTest<'_> {
     ) -> Result<Round> {
         // Even before the repair, the hub must not serve wrong data.
         let unrepaired = self.check_unrepaired_start(promises)?;
-        let fsck = self.subject.hub().repair()?;
+        let fsck = self.subject.hub().repair_database()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
 
         // The repaired hub fetches what it has lost from its peers.
@@ -198,7 +198,7 @@ impl BitflipTest<'_> {
         }
 
         // One more publish shows that the hub signs again.
-        own.merge(self.publish(VICTIM, &format!("bitflip {number} again"), 1)?);
+        own.merge(self.publish_until_acknowledged(VICTIM, &format!("bitflip {number} again"), 1)?);
         self.subject.check_nothing_lost(&mut self.replica, &own, u64::MAX)?;
 
         // The repair may have kept the damaged database, which the test no longer needs.
@@ -226,7 +226,7 @@ impl BitflipTest<'_> {
     fn restore_from_backup(&mut self, promises: &[AcknowledgedObject]) -> Result<()> {
         self.stop_when_replicated()?;
         std::fs::remove_dir_all(self.subject.site().data_directory().join("db"))?;
-        self.subject.hub().restore(&self.backups)?;
+        self.subject.hub().restore_backup(&self.backups)?;
         let loss = self.restart_and_catch_up(promises)?;
         ensure!(loss == BackupOnlyLoss::Nothing, "something is missing after the restore");
         Ok(())
@@ -236,11 +236,11 @@ impl BitflipTest<'_> {
     fn restart_and_catch_up(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
         self.network.start_stopped_hub(VICTIM)?;
         self.network.wait_until_connected()?;
-        self.network.wait_until_equal()?;
-        self.check_all_served(promises)?;
+        self.network.wait_until_synchronised()?;
+        self.wait_until_all_served(promises)?;
         let hub = self.subject.hub();
         poll_until_some("nothing to be left for peers", BACK_DEADLINE, || {
-            let findings = hub.fsck()?.findings;
+            let findings = hub.run_fsck()?.findings;
             if let Some(finding) = findings.iter().find(|finding| !finding.backup_only) {
                 bail!("{finding}");
             }
@@ -248,7 +248,7 @@ impl BitflipTest<'_> {
         })
     }
 
-    fn publish(&self, hub: usize, name: &str, objects: usize) -> Result<ClientObservations> {
+    fn publish_until_acknowledged(&self, hub: usize, name: &str, objects: usize) -> Result<ClientObservations> {
         let runtime = self.subject.runtime.handle();
         let clients = Clients::start(runtime, &self.subject.topology.hubs[hub], name, Box::new(|| 0));
         let reached = clients.wait_until("acknowledgements", PUBLISH_DEADLINE, |heard| heard.promises.len() >= objects);
@@ -268,7 +268,7 @@ impl BitflipTest<'_> {
         }
 
         let behaviour = self.count_unrepaired_answers(promises)?;
-        self.network.stop(VICTIM)?;
+        self.network.stop_hub(VICTIM)?;
         Ok(behaviour)
     }
 
@@ -277,7 +277,7 @@ impl BitflipTest<'_> {
         let mut behaviour = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
         self.subject.with_connection(async |client| {
             for promise in promises {
-                match replica::check_object(client, promise).await? {
+                match replica::fetch_and_compare_object(client, promise).await? {
                     ObjectCheckResult::Right => behaviour.right += 1,
                     ObjectCheckResult::Refused(_) | ObjectCheckResult::Unproven | ObjectCheckResult::Outdated => {
                         behaviour.refused += 1
@@ -291,12 +291,12 @@ impl BitflipTest<'_> {
     }
 
     /// Waits until every acknowledged object is served. Fails at once on wrong content.
-    fn check_all_served(&self, promises: &[AcknowledgedObject]) -> Result<()> {
+    fn wait_until_all_served(&self, promises: &[AcknowledgedObject]) -> Result<()> {
         let mut left: Vec<&AcknowledgedObject> = promises.iter().collect();
         poll_until_some("every acknowledged object", BACK_DEADLINE, || {
             self.subject.with_connection(async |client| {
                 while let Some(promise) = left.last() {
-                    match replica::check_object(client, promise).await? {
+                    match replica::fetch_and_compare_object(client, promise).await? {
                         ObjectCheckResult::Right => drop(left.pop()),
                         ObjectCheckResult::Wrong(shown) => {
                             return Ok(Some(Err(anyhow!("a wrong answer for object {}: {shown}", promise.uuid))));

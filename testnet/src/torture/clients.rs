@@ -112,7 +112,7 @@ impl Clients {
                 let name = format!("{name} client {client}");
                 // One client uses the normal lane, so its leaves are flushed by the urgent ones.
                 let lane = if client == 0 { "normal" } else { "urgent" };
-                runtime.spawn(async move { shared.run_client(&site, &name, lane, client == 1).await })
+                runtime.spawn(async move { shared.publish_until_stopped(&site, &name, lane, client == 1).await })
             })
             .collect();
         Self { shared, tasks }
@@ -158,7 +158,7 @@ impl SharedClientState {
 
     /// Publishes until the clients are stopped or the hub stops responding, and records each response. With
     /// `is_edition`, it sends versions of one large object instead of small objects.
-    async fn run_client(&self, site: &HubSite, name: &str, lane: &str, is_edition: bool) {
+    async fn publish_until_stopped(&self, site: &HubSite, name: &str, lane: &str, is_edition: bool) {
         let Ok(mut client) = ControlConnection::connect(site).await else { return };
         let target = format!("/v1/publish?lane={lane}");
 

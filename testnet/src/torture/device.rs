@@ -35,7 +35,7 @@ pub(super) struct MountedImage {
 }
 
 impl MountedImage {
-    pub(super) fn new(image: &Path, directory: &Path) -> Result<Self> {
+    pub(super) fn mount(image: &Path, directory: &Path) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         // An interrupted run may have left a mount behind.
         while is_mounted(directory) {
@@ -94,7 +94,7 @@ impl Recorder {
         poll_until_some("the recorded disk to appear", EXPORT_DEADLINE, || {
             Ok((export.metadata()?.len() == bytes).then_some(()))
         })?;
-        let mounted = MountedImage::new(&export, directory)?;
+        let mounted = MountedImage::mount(&export, directory)?;
         Ok(Self { mounted, daemon, log: log.to_owned() })
     }
 
@@ -111,7 +111,7 @@ impl Recorder {
     }
 
     /// Returns the number of writes and flushes recorded so far, at any time.
-    pub(super) fn write_count_clock(&self) -> Result<super::clients::Clock> {
+    pub(super) fn create_write_counter_clock(&self) -> Result<super::clients::Clock> {
         let log = File::open(&self.log)?;
         Ok(Box::new(move || {
             let mut title = [0; write_log::TITLE_BYTES];

@@ -110,7 +110,7 @@ struct DiskFaultPlan {
 impl DiskFaultPlan {
     fn pick_random(random: &mut SeededRandom) -> Self {
         Self {
-            call: if random.chance(700) { "sync" } else { "write" }.to_owned(),
+            call: if random.next_bool_per_mille(700) { "sync" } else { "write" }.to_owned(),
             after: random.next_below(AFTER_MAX),
             times: TIMES[random.next_below(TIMES.len() as u64) as usize],
         }
@@ -134,7 +134,7 @@ fn run_round(
 
     // Publish through the failure, unless it has already ended the hub during start-up.
     let (outcome, observations) = match subject.wait_until_ready_or_exited(|_| true)? {
-        true => publish_through_failure(subject, number, faults)?,
+        true => publish_and_classify_failure_outcome(subject, number, faults)?,
         false => (DiskFailureOutcome::Ended, ClientObservations::default()),
     };
     subject.kill()?;
@@ -172,7 +172,7 @@ fn check_cause_is_logged(subject: &HubUnderTest, offset: u64, refusal: Option<&s
 }
 
 /// Publishes until the hub refuses, and then until it works again, which it has to unless the disk stays broken.
-fn publish_through_failure(
+fn publish_and_classify_failure_outcome(
     subject: &mut HubUnderTest,
     number: usize,
     faults: &DiskFaultPlan,
@@ -203,7 +203,7 @@ fn wait_for_outcome(
 ) -> Result<DiskFailureOutcome> {
     let is_broken = faults.times == FOR_EVER;
     let deadline = if is_broken { BROKEN_PERIOD } else { RECOVERY_DEADLINE };
-    match subject.wait_for_recovery(name, observations, deadline) {
+    match subject.publish_until_recovered_or_exited(name, observations, deadline) {
         Ok(true) => Ok(DiskFailureOutcome::Recovered),
         Ok(false) => Ok(DiskFailureOutcome::Ended),
         Err(_) if is_broken => Ok(DiskFailureOutcome::Refused),

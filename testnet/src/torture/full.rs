@@ -51,7 +51,7 @@ struct Round {
 /// run resume.
 pub(super) fn run_full_disk_rounds(plan: &Plan<'_>) -> Result<()> {
     // Not every machine can mount a disk image.
-    if !prerequisites::check_prerequisites("full", &device::TOOLS)? {
+    if !prerequisites::check_prerequisites_or_report_skip("full", &device::TOOLS)? {
         return Ok(());
     }
 
@@ -66,7 +66,7 @@ pub(super) fn run_full_disk_rounds(plan: &Plan<'_>) -> Result<()> {
     story.run_step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
         // Skip the finished rounds. Each round's random choices depend only on the seed and its number.
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let ballast = Ballast::new(&home)?;
+            let ballast = Ballast::create_empty(&home)?;
             let round =
                 run_round(&mut subject, &mut replica, &ballast, number, &mut random_for_round(plan.seed, number));
             journal.record_round(round.with_context(|| format!("round {number}"))?)?;
@@ -85,7 +85,7 @@ fn mount_small_disk(subject: &HubUnderTest, image: &Path, home: &Path, finished:
     if is_new {
         device::make_file_system(image, DISK_BYTES)?;
     }
-    let mounted = MountedImage::new(image, home)?;
+    let mounted = MountedImage::mount(image, home)?;
 
     let data = home.join("data");
     if is_new {
@@ -113,28 +113,28 @@ fn run_round(
     let clients = subject.start_clients(&name, Box::new(|| 0));
 
     // In some rounds, another process takes even the hub's reserve.
-    let sudden = random.chance(SUDDEN_PER_MILLE);
+    let sudden = random.next_bool_per_mille(SUDDEN_PER_MILLE);
     if sudden {
         fill_disk_suddenly(&clients, ballast, random)?;
     }
 
     // Publishing must now be refused, while reading still works.
-    let mut observations = wait_for_refusals(subject, clients)?;
+    let mut observations = await_and_check_refusals(subject, clients)?;
     check_signed_objects_served(subject, &observations).context("while the disk is full")?;
 
     // Once the file that fills the disk is gone, the hub must resume without a restart.
     ballast.remove()?;
     let began = Instant::now();
-    ensure!(subject.wait_for_recovery(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
+    ensure!(subject.publish_until_recovered_or_exited(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
     let recovered_ms = u64::try_from(began.elapsed().as_millis())?;
 
-    check_writes_are_durable(subject, replica, &observations)?;
+    check_writes_survive_kill(subject, replica, &observations)?;
     subject.stop()?;
     Ok(Round { sudden, promises: observations.promises.len(), refused: observations.refused, recovered_ms })
 }
 
 /// Checks that the hub has everything that it acknowledged, both now and after a crash.
-fn check_writes_are_durable(
+fn check_writes_survive_kill(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
     observations: &ClientObservations,
@@ -158,7 +158,7 @@ fn fill_disk_suddenly(clients: &Clients, ballast: &Ballast, random: &mut SeededR
 }
 
 /// Stops the clients once the hub refuses them, and checks that it names the cause and a remedy.
-fn wait_for_refusals(subject: &HubUnderTest, clients: Clients) -> Result<ClientObservations> {
+fn await_and_check_refusals(subject: &HubUnderTest, clients: Clients) -> Result<ClientObservations> {
     let refused = clients.wait_until("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
     let observations = clients.stop_and_collect_observations(subject.runtime.handle())?;
     refused?;
@@ -203,7 +203,7 @@ struct Ballast(PathBuf);
 
 impl Ballast {
     /// Removes any file left by an interrupted run.
-    fn new(disk: &Path) -> Result<Self> {
+    fn create_empty(disk: &Path) -> Result<Self> {
         let ballast = Self(disk.join("ballast"));
         ballast.remove()?;
         Ok(ballast)

@@ -47,7 +47,7 @@ struct Round {
 
 /// Crash test: kills a hub at random moments while it publishes, `plan.rounds` times, and checks that nothing it
 /// acknowledged is lost. Each finished round is written to a journal file, so that an interrupted run can resume.
-pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
+pub(super) fn run_kill_test(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("kill.jsonl"), plan.seed)?;
@@ -67,7 +67,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         for round in journal.rounds() {
             subject.check_nothing_lost(&mut replica, &round.heard, u64::MAX)?;
         }
-        check_stored_heads(&mut subject, &replica, plan.directory)
+        stop_and_check_exported_heads(&mut subject, &replica, plan.directory)
     })?;
     story.print_text(&format_summary(journal.rounds(), &replica, heads, &story));
     Ok(())
@@ -130,14 +130,14 @@ fn kill_while_publishing(subject: &mut HubUnderTest, number: usize, moment: Kill
 }
 
 /// Number of signed heads that the hub keeps; an error if one of them has another root than the leaves give.
-fn check_stored_heads(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) -> Result<usize> {
+fn stop_and_check_exported_heads(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) -> Result<usize> {
     let bundle = directory.join("kill-bundle");
     if bundle.exists() {
         std::fs::remove_dir_all(&bundle)?;
     }
-    subject.hub().export(&bundle)?;
+    subject.hub().export_bundle(&bundle)?;
     subject.stop()?;
-    let roots = audit::roots_by_size(&[bundle])?;
+    let roots = audit::collect_checkpoint_roots(&[bundle])?;
     for ((_, size), roots) in &roots {
         roots.iter().try_for_each(|root| replica.check_root(*size, root))?;
     }
@@ -169,7 +169,7 @@ impl KillTiming {
         Self {
             acknowledged: 1 + random.next_below(ACKNOWLEDGED_MAX) as usize,
             then_us: random.next_below(THEN_US_MAX),
-            again_ms: random.chance(AGAIN_PER_MILLE).then(|| random.next_below(AGAIN_MS_MAX)),
+            again_ms: random.next_bool_per_mille(AGAIN_PER_MILLE).then(|| random.next_below(AGAIN_MS_MAX)),
         }
     }
 }

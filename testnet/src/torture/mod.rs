@@ -43,8 +43,8 @@ pub(crate) enum Torture {
 
 pub(crate) fn run_on_one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
     let run = match torture {
-        Torture::Kill => kill::run,
-        Torture::Powercut => powercut::run,
+        Torture::Kill => kill::run_kill_test,
+        Torture::Powercut => powercut::run_power_cut_test,
         Torture::Fsync => failing_disk::run_disk_failure_rounds,
         Torture::Bitflip => bitflip::run_database_corruption_rounds,
         Torture::Full => full::run_full_disk_rounds,
@@ -54,5 +54,5 @@ pub(crate) fn run_on_one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
 
 /// Kills one of three connected hubs in each round.
 pub(crate) fn run_three_hub_kill_test(plan: &Plan<'_>) -> Result<()> {
-    network_kill::run(plan.directory, plan.rounds, plan.seed).with_context(|| format!("seed {}", plan.seed))
+    network_kill::run_network_kill_test(plan.directory, plan.rounds, plan.seed).with_context(|| format!("seed {}", plan.seed))
 }

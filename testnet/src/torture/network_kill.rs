@@ -20,7 +20,7 @@ const OFFICERS: usize = 3;
 const PUBLISHES: usize = 24;
 
 /// Kills a seeded hub in each round while it publishes.
-pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
+pub(super) fn run_network_kill_test(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -55,7 +55,7 @@ fn stop_and_audit(
         let bundles = export_bundles(network, directory)?;
         network.stop_all()?;
         let notes = check_one_root_per_size(&bundles)?;
-        Ok((notes, audit::replay(programs, &bundles, consortium, None)?))
+        Ok((notes, audit::run_audit_replay(programs, &bundles, consortium, None)?))
     })?;
 
     story.print_text(&format!("{notes} signed heads of {HUBS} logs: one root for every size."));
@@ -120,7 +120,7 @@ fn run_round(
     network.wait_until_connected()?;
     let restart_time = began.elapsed();
 
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     crash::check_acknowledged_data_present(network, victim, &promises)?;
 
     total.add_round(&promises, restart_time);
@@ -144,7 +144,7 @@ pub(super) fn export_bundles(network: &Network<'_>, directory: &Path) -> Result<
     let mut bundles = Vec::new();
     for hub in network.hubs() {
         let bundle = directory.join(format!("bundle-{}", hub.site.country.to_lowercase()));
-        hub.export(&bundle)?;
+        hub.export_bundle(&bundle)?;
         bundles.push(bundle);
     }
     Ok(bundles)
@@ -152,7 +152,7 @@ pub(super) fn export_bundles(network: &Network<'_>, directory: &Path) -> Result<
 
 /// Number of distinct signed heads; an error if two of one log and size disagree.
 pub(super) fn check_one_root_per_size(bundles: &[PathBuf]) -> Result<usize> {
-    let roots = audit::roots_by_size(bundles)?;
+    let roots = audit::collect_checkpoint_roots(bundles)?;
     match roots.iter().find(|(_, roots)| roots.len() > 1) {
         Some(((origin, size), roots)) => bail!("{origin} has {} roots for size {size}", roots.len()),
         None => Ok(roots.len()),

@@ -35,22 +35,22 @@ struct Round {
 }
 
 /// Cuts the power at seeded moments of one recorded run.
-pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    if !prerequisites::check_prerequisites("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
+pub(super) fn run_power_cut_test(plan: &Plan<'_>) -> Result<()> {
+    if !prerequisites::check_prerequisites_or_report_skip("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
         return Ok(());
     }
 
     let story = StepReporter::new();
     let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
-    let files = Files::new(&plan.directory.join("powercut"))?;
+    let files = Files::create_in(&plan.directory.join("powercut"))?;
     subject.link_data_directory(subject.site(), &files.home)?;
 
-    let recording = load_or_record(&story, &mut subject, &files)?;
+    let recording = load_or_create_recording(&story, &mut subject, &files)?;
     run_remaining_rounds_and_summarise(&story, plan, &mut subject, &files, &recording)
 }
 
 /// Records a hub's disk writes, unless a resumed run has the recording already.
-fn load_or_record(story: &StepReporter, subject: &mut HubUnderTest, files: &Files) -> Result<Recording> {
+fn load_or_create_recording(story: &StepReporter, subject: &mut HubUnderTest, files: &Files) -> Result<Recording> {
     if !files.observations.exists() {
         story.run_step("Record a hub that publishes, is killed and starts again", || {
             record_disk_writes(subject, files)
@@ -112,7 +112,7 @@ struct Files {
 }
 
 impl Files {
-    fn new(directory: &Path) -> Result<Self> {
+    fn create_in(directory: &Path) -> Result<Self> {
         let file = |name| directory.join(name);
         std::fs::create_dir_all(file("home"))?;
         Ok(Self {
@@ -156,7 +156,7 @@ fn record_disk_writes(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
 /// Creates a disk image with the hub's initial data, and a copy to write to. Returns their content.
 fn create_initial_disk(subject: &HubUnderTest, files: &Files) -> Result<Vec<u8>> {
     device::make_file_system(&files.before, DISK_BYTES)?;
-    let mounted = MountedImage::new(&files.before, &files.home)?;
+    let mounted = MountedImage::mount(&files.before, &files.home)?;
     subject.copy_initial_data(subject.site(), &files.home)?;
     mounted.unmount()?;
     let before = std::fs::read(&files.before)?;
@@ -169,7 +169,7 @@ fn publish_and_kill_repeatedly(subject: &mut HubUnderTest, recorder: &Recorder) 
     let mut observations = ClientObservations::default();
     for life in 1..=LIVES {
         subject.start_and_time_readiness()?;
-        let clients = subject.start_clients(&format!("life {life}"), recorder.write_count_clock()?);
+        let clients = subject.start_clients(&format!("life {life}"), recorder.create_write_counter_clock()?);
         let enough = |observations: &ClientObservations| observations.promises.len() >= OBJECTS_PER_LIFE;
         let reached = clients.wait_until("acknowledgements", ACKNOWLEDGED_DEADLINE, enough);
         subject.kill()?;
@@ -217,7 +217,7 @@ fn check_start_after_cut(
     observations: &ClientObservations,
     cut: u64,
 ) -> Result<Round> {
-    let mounted = MountedImage::new(image, &files.home)?;
+    let mounted = MountedImage::mount(image, &files.home)?;
     let started = subject.start_and_time_readiness();
     let checked = started.and_then(|started| {
         subject.check_nothing_lost(&mut Replica::new(), observations, cut)?;

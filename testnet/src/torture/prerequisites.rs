@@ -8,13 +8,13 @@ use crate::skip::report_skip_or_fail;
 
 /// Whether this process may mount file systems and finds these programs. Says what is missing; an error where
 /// `CRESSET_REQUIRE` lists it.
-pub(super) fn check_prerequisites(torture: &str, programs: &[&str]) -> Result<bool> {
-    let Some(missing) = first_missing(programs) else { return Ok(true) };
+pub(super) fn check_prerequisites_or_report_skip(torture: &str, programs: &[&str]) -> Result<bool> {
+    let Some(missing) = find_missing_prerequisite(programs) else { return Ok(true) };
     report_skip_or_fail(&format!("torture {torture}"), missing, missing)?;
     Ok(false)
 }
 
-fn first_missing<'a>(programs: &[&'a str]) -> Option<&'a str> {
+fn find_missing_prerequisite<'a>(programs: &[&'a str]) -> Option<&'a str> {
     if !rustix::process::geteuid().is_root() {
         return Some("root");
     }

@@ -120,7 +120,7 @@ pub(crate) enum ObjectCheckResult {
 }
 
 /// Fetches an acknowledged object, and compares it with what was published. Fails if there is no response at all.
-pub(crate) async fn check_object(
+pub(crate) async fn fetch_and_compare_object(
     client: &mut ControlConnection,
     promise: &AcknowledgedObject,
 ) -> Result<ObjectCheckResult> {
@@ -159,7 +159,7 @@ fn has_published_content(object: &ShowOutput, promise: &AcknowledgedObject) -> b
 /// Checks that the hub shows an acknowledged object as it was published, with a proof that it is in the log.
 pub(crate) async fn check_object_is_served(client: &mut ControlConnection, promise: &AcknowledgedObject) -> Result<()> {
     let what = format!("acknowledged object {}", promise.uuid);
-    match check_object(client, promise).await.context(what.clone())? {
+    match fetch_and_compare_object(client, promise).await.context(what.clone())? {
         ObjectCheckResult::Right => Ok(()),
         ObjectCheckResult::Unproven => bail!("{what} has no proof of its leaf"),
         ObjectCheckResult::Outdated => bail!("{what} lacks version {}", promise.version),

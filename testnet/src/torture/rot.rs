@@ -23,7 +23,7 @@ fn pick_offsets(total: u64, count: usize, random: &mut SeededRandom) -> BTreeSet
     let mut places = BTreeSet::new();
     let mut last = 0;
     while places.len() < count {
-        let is_neighbour = !places.is_empty() && random.chance(NEIGHBOURS_PER_MILLE);
+        let is_neighbour = !places.is_empty() && random.next_bool_per_mille(NEIGHBOURS_PER_MILLE);
         last = if is_neighbour {
             (last + 1 + random.next_below(NEIGHBOUR_BYTES)) % total
         } else {

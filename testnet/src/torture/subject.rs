@@ -49,7 +49,7 @@ impl HubUnderTest {
     /// Founds the consortium in a directory, or takes the one that an earlier run left there.
     pub(crate) fn found_or_reuse_consortium(story: &StepReporter, directory: &Path) -> Result<Self> {
         // Its disk is under test, not its token.
-        let programs = Programs::with_keys_in_files()?;
+        let programs = Programs::locate_without_token()?;
         let runtime = Runtime::new().context("cannot start the async runtime")?;
         let root = directory.join("network");
         let newborn = directory.join("newborn");
@@ -164,7 +164,7 @@ impl HubUnderTest {
     }
 
     /// Waits until the hub accepts publishes again, adding the responses to `observations`. Returns false if it exits.
-    pub(crate) fn wait_for_recovery(
+    pub(crate) fn publish_until_recovered_or_exited(
         &mut self,
         name: &str,
         observations: &mut ClientObservations,
@@ -254,7 +254,7 @@ fn set_initial_data_aside(topology: &Topology, newborn: &Path) -> Result<()> {
         disable_startup_waits(site)?;
         let home = newborn.join(&site.country);
         std::fs::rename(data_directory(site), &home)?;
-        disk::confirm_roster(&home)?;
+        disk::remove_unconfirmed_roster_marker(&home)?;
     }
     Ok(())
 }

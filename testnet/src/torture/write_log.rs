@@ -40,11 +40,11 @@ pub(super) enum UnflushedWriteOutcome {
 
 impl UnflushedWriteOutcome {
     /// Decides whether one unflushed block reaches the disk.
-    fn keeps_block(self, random: &mut SeededRandom) -> bool {
+    fn should_keep_block(self, random: &mut SeededRandom) -> bool {
         match self {
             Self::Kept => true,
             Self::Lost => false,
-            Self::Scattered => random.chance(500),
+            Self::Scattered => random.next_bool_per_mille(500),
         }
     }
 }
@@ -110,7 +110,7 @@ impl WriteLog {
         for (number, entry) in recorded.iter().enumerate() {
             // A write with FUA (force unit access) bypasses the disk's cache.
             let is_durable = number < flushed || entry.flags & FUA != 0;
-            self.apply_write(entry, &mut disk, || is_durable || fate.keeps_block(random))?;
+            self.apply_write(entry, &mut disk, || is_durable || fate.should_keep_block(random))?;
         }
         Ok(disk)
     }

@@ -30,7 +30,7 @@ pub fn is_valid_uuid(uuid: &Value) -> bool {
 }
 
 /// When an event or element was saved last.
-pub fn saved_at(element: &Value) -> u64 {
+pub fn parse_saved_timestamp(element: &Value) -> u64 {
     let timestamp = &element["timestamp"];
     timestamp.as_u64().or_else(|| timestamp.as_str()?.parse().ok()).unwrap_or_default()
 }
@@ -40,11 +40,11 @@ pub fn saved_at(element: &Value) -> u64 {
 ///
 /// # Errors
 /// MISP's reason for storing nothing.
-pub fn add_event(mut event: Value, role: Role) -> Result<Value, &'static str> {
+pub fn validate_and_sanitise_event(mut event: Value, role: Role) -> Result<Value, &'static str> {
     if !is_valid_uuid(&event["uuid"]) || !is_valid_uuid(&event["Orgc"]["uuid"]) {
         return Err("Please provide a valid RFC 4122 UUID");
     }
-    if is_set(&event["protected"]) {
+    if is_flag_true(&event["protected"]) {
         return Err("Protected event failed signature validation.");
     }
     if has_unreadable_reply(&event, None) {
@@ -57,14 +57,14 @@ pub fn add_event(mut event: Value, role: Role) -> Result<Value, &'static str> {
 /// Stores the next version of an event or element. What it omits stays, and so does each element whose timestamp has not advanced.
 /// Returns whether it was newer.
 pub fn apply_edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
-    if incoming.get("timestamp").is_some() && saved_at(incoming) <= saved_at(stored) {
+    if incoming.get("timestamp").is_some() && parse_saved_timestamp(incoming) <= parse_saved_timestamp(stored) {
         return false;
     }
     stored["timestamp"] = json!(NOW);
 
     // Deleting an element deletes its attributes too.
-    if is_set(&incoming["deleted"]) {
-        for attribute in members_mut(stored, "Attribute").filter(|attribute| !is_set(&attribute["deleted"])) {
+    if is_flag_true(&incoming["deleted"]) {
+        for attribute in members_mut(stored, "Attribute").filter(|attribute| !is_flag_true(&attribute["deleted"])) {
             attribute["deleted"] = json!(true);
             attribute["timestamp"] = json!(NOW);
         }
@@ -85,7 +85,7 @@ fn merge_field(stored: &mut Value, key: &str, value: &Value, element_type: &Valu
     let mut merged = stored.as_array().cloned().unwrap_or_default();
     match value {
         Value::Array(members) if ELEMENTS.contains(&key) => {
-            members.iter().for_each(|member| edit_member(&mut merged, member, role));
+            members.iter().for_each(|member| update_or_add_member(&mut merged, member, role));
             *stored = merged.into();
         }
         Value::Array(tags) if key == "Tag" => {
@@ -104,13 +104,13 @@ fn merge_field(stored: &mut Value, key: &str, value: &Value, element_type: &Valu
 fn merge_tags(stored: &mut Vec<Value>, incoming: &[Value]) {
     for tag in incoming {
         stored.retain(|known| lowercase_tag_name(known) != lowercase_tag_name(tag));
-        if !is_set(&tag["deleted"]) {
+        if !is_flag_true(&tag["deleted"]) {
             stored.push(tag.clone());
         }
     }
 }
 
-fn edit_member(stored: &mut Vec<Value>, member: &Value, role: Role) {
+fn update_or_add_member(stored: &mut Vec<Value>, member: &Value, role: Role) {
     match stored.iter_mut().find(|known| known["uuid"] == member["uuid"]) {
         Some(known) => _ = apply_edit(known, member, role),
         None if is_valid_uuid(&member["uuid"]) => {
@@ -183,7 +183,7 @@ fn filter_and_lower_distribution(element: &mut Value, keeps: &dyn Fn(&Value) -> 
 }
 
 fn has_live_content(element: &Value) -> bool {
-    let live = |list: &str| element[list].as_array().into_iter().flatten().filter(|member| !is_set(&member["deleted"]));
+    let live = |list: &str| element[list].as_array().into_iter().flatten().filter(|member| !is_flag_true(&member["deleted"]));
     live("Attribute").chain(live("EventReport")).next().is_some() || live("Object").any(has_live_content)
 }
 
@@ -199,6 +199,6 @@ fn lowercase_tag_name(tag: &Value) -> String {
     tag["name"].as_str().unwrap_or_default().to_lowercase()
 }
 
-fn is_set(flag: &Value) -> bool {
+fn is_flag_true(flag: &Value) -> bool {
     [json!(true), json!(1), json!("1")].contains(flag)
 }

@@ -38,7 +38,7 @@ impl SmtpServer {
         let port = crate::ports::reserve_free_port().expect("a port is free");
         let mut server = Self { directory: directory.to_owned(), security, port, child: None };
         fs::write(server.password_file(), "a password for tests").expect("the directory is writable");
-        server.resume();
+        server.spawn_process();
         Some(server)
     }
 
@@ -54,7 +54,7 @@ impl SmtpServer {
     ///
     /// # Panics
     /// If it does not start.
-    pub fn resume(&mut self) {
+    pub fn spawn_process(&mut self) {
         let mut command = Command::new(PYTHON);
         command
             .args(["-W", "ignore", "-c", SERVER, &self.port.to_string(), self.security])
@@ -67,7 +67,7 @@ impl SmtpServer {
     }
 
     /// The `[[notify]]` settings for this server, without `to`.
-    pub fn notify_settings(&self) -> String {
+    pub fn format_notification_config(&self) -> String {
         let security = self.security;
         let port = self.port;
         let ca = self.directory.join("ca.pem");
@@ -84,7 +84,7 @@ impl SmtpServer {
     }
 
     /// What it accepted, oldest first: `to`, `authenticated`, `headers` by lower-case name, and `body`.
-    pub fn messages(&self) -> Vec<Value> {
+    pub fn read_received_messages(&self) -> Vec<Value> {
         let inbox = fs::read_to_string(self.directory.join("inbox.jsonl")).unwrap_or_default();
         inbox.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }

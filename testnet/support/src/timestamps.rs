@@ -41,10 +41,10 @@ impl OpensslAuthority {
         }
         fs::create_dir_all(directory).expect("the directory is writable");
         let this = Self(directory.to_owned());
-        this.write("tsa.cnf", CONFIGURATION.as_bytes());
-        this.write("serial", b"01\n");
+        this.write_file("tsa.cnf", CONFIGURATION.as_bytes());
+        this.write_file("serial", b"01\n");
         this.run_or_panic(&format!("req -x509 -newkey {P384} -nodes -subj /CN=root -keyout root.key -out root.pem"));
-        this.issue_with_key("tsa", key, "root", SIGNER_EXTENSIONS);
+        this.issue_certificate_with_key_type("tsa", key, "root", SIGNER_EXTENSIONS);
         Some(this)
     }
 
@@ -61,7 +61,7 @@ impl OpensslAuthority {
             &format!("-addext basicConstraints=critical,CA:TRUE {extensions}"),
         );
         this.issue_certificate_and_key("tsa", "intermediate", SIGNER_EXTENSIONS);
-        this.write("tsa.cnf", format!("{CONFIGURATION}certs = intermediate.pem\n").as_bytes());
+        this.write_file("tsa.cnf", format!("{CONFIGURATION}certs = intermediate.pem\n").as_bytes());
         Some(this)
     }
 
@@ -70,10 +70,10 @@ impl OpensslAuthority {
     /// # Panics
     /// If `openssl` fails.
     pub fn issue_certificate_and_key(&self, name: &str, issuer: &str, extensions: &str) {
-        self.issue_with_key(name, P384, issuer, extensions);
+        self.issue_certificate_with_key_type(name, P384, issuer, extensions);
     }
 
-    fn issue_with_key(&self, name: &str, key: &str, issuer: &str, extensions: &str) {
+    fn issue_certificate_with_key_type(&self, name: &str, key: &str, issuer: &str, extensions: &str) {
         self.run_or_panic(&format!(
             "req -x509 -newkey {key} -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem \
              -CA {issuer}.pem -CAkey {issuer}.key {extensions}"
@@ -95,19 +95,19 @@ impl OpensslAuthority {
     /// # Panics
     /// If `openssl` fails.
     pub fn respond(&self, request: &[u8]) -> Vec<u8> {
-        self.write("request.tsq", request);
+        self.write_file("request.tsq", request);
         self.run_or_panic("ts -reply -config tsa.cnf -queryfile request.tsq -out response.tsr");
         fs::read(self.0.join("response.tsr")).expect("openssl wrote a response")
     }
 
     /// Whether `openssl ts -verify` accepts a response for these data.
     pub fn is_valid_response(&self, response: &[u8], data: &[u8]) -> bool {
-        self.write("checked.tsr", response);
-        self.write("data", data);
+        self.write_file("checked.tsr", response);
+        self.write_file("data", data);
         self.run_openssl("ts -verify -in checked.tsr -data data -CAfile root.pem").is_ok()
     }
 
-    fn write(&self, name: &str, content: &[u8]) {
+    fn write_file(&self, name: &str, content: &[u8]) {
         fs::write(self.0.join(name), content).expect("the directory is writable");
     }
 

@@ -56,7 +56,7 @@ impl Console {
         let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
         let site = Arc::new(ConsoleSite::new(context, url.clone(), Layout::new(navigation::ALL, &services.features)));
         if let Some(url) = &url {
-            services.reports.set_console_url(url);
+            services.reports.set_console_url_once(url);
         }
         let provider = config.oidc.as_ref().map(OidcProvider::open).transpose()?;
         Ok(Self {
@@ -79,24 +79,24 @@ impl Console {
     }
 
     /// Returns the router with all console routes.
-    pub fn router(&self) -> Router {
+    pub fn build_router(&self) -> Router {
         cresset_ui::build_guarded_router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+    pub async fn serve_until_stopped(self: Arc<Self>, stop: CancellationToken) {
         let listener = self.listener.lock().take();
         let Some(listener) = listener else { return stop.cancelled().await };
         tracing::info!(url = self.sign_in.url, "the console runs");
         let background = async {
-            stop.run_until_cancelled(self.sweep_sessions()).await;
+            stop.run_until_cancelled(self.delete_invalid_sessions_periodically()).await;
             self.closing.cancel();
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = server::serve(listener, self.router(), self.closing.clone()) => {}
+            () = server::serve(listener, self.build_router(), self.closing.clone()) => {}
             () = background => {}
-            () = self.services.reports.activity.precount_personal_accounts() => {}
+            () = self.services.reports.activity.keep_personal_tallies_ready() => {}
         }
     }
 
@@ -146,7 +146,7 @@ impl Console {
             .layer(Extension(planner))
     }
 
-    async fn sweep_sessions(&self) {
+    async fn delete_invalid_sessions_periodically(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             if let Err(error) = cresset_tasks::block_in_place(|| self.site.sessions.delete_invalid()) {

@@ -2,7 +2,7 @@
 
 use cresset_gateway::HubInfo;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_ui::text::country;
+use cresset_ui::text::look_up_country_name;
 
 /// Lists `hubs` except this one as `(domain, country name)`, sorted by name. Hubs of the same country also show their domain.
 pub(crate) fn list_recipient_options<'a>(
@@ -13,7 +13,7 @@ pub(crate) fn list_recipient_options<'a>(
     let mut options = Vec::from_iter(others.iter().map(|hub| {
         let is_ambiguous = others.iter().filter(|other| other.country == hub.country).count() > 1;
         let domain = if is_ambiguous { format!(" ({})", hub.domain) } else { String::new() };
-        (hub.domain.clone(), country(hub.country) + &domain)
+        (hub.domain.clone(), look_up_country_name(hub.country) + &domain)
     }));
     options.sort_by(|a, b| a.1.cmp(&b.1));
     options

@@ -64,7 +64,7 @@ async fn show_inbox(State(sources): State<InboxSources>, viewer: Viewer) -> Page
     render(&inbox)
 }
 
-fn open_items_filter(limit: usize) -> AlertFilter {
+fn build_open_items_filter(limit: usize) -> AlertFilter {
     AlertFilter { open: true, since: None, limit }
 }
 
@@ -74,7 +74,7 @@ impl InboxSources {
         let mut escalations = self.alerts.list_escalations(&reader.with_red())?;
         escalations.retain(|escalation| escalation.entry.own);
 
-        let mut warnings = self.alerts.list(&reader.with_red(), &open_items_filter(OPEN_ALERTS_MAX))?;
+        let mut warnings = self.alerts.list(&reader.with_red(), &build_open_items_filter(OPEN_ALERTS_MAX))?;
         warnings.retain(ShowAlert::awaits_acknowledgement);
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
 
@@ -98,7 +98,7 @@ impl InboxSources {
             tasks.extend(queue.list_pending(reader, limit)?.into_iter().map(InboxTask::from));
         }
 
-        for request in self.alerts.list_messages(&reader.with_red(), &open_items_filter(limit))? {
+        for request in self.alerts.list_messages(&reader.with_red(), &build_open_items_filter(limit))? {
             tasks.push(InboxTask::from_request(context, reader, request)?);
         }
 
@@ -118,7 +118,7 @@ impl InboxTask {
         let local_matches = present::find_local_matches(context, reader, &request)?;
         let mut task = Self::from(request);
         if let Some(local_matches) = local_matches {
-            let objects = cresset_ui::text::counted(local_matches.objects.len(), "object");
+            let objects = cresset_ui::text::format_count_with_noun(local_matches.objects.len(), "object");
             task.summary += &format!(" · It reveals a value that is in {objects} of yours");
         }
         Ok(task)
@@ -139,7 +139,7 @@ impl InboxTask {
 
 impl From<PendingSummary> for InboxTask {
     fn from(item: PendingSummary) -> Self {
-        let parts = [item.source.clone(), cresset_ui::text::sentence(&item.reason)];
+        let parts = [item.source.clone(), cresset_ui::text::capitalise_first_letter(&item.reason)];
         Self {
             kind: item.kind.label(),
             path: item.path(),
@@ -180,7 +180,7 @@ mod tests {
     async fn a_person_who_only_reads_watches_an_actor_and_gets_its_new_reports() {
         let hub = TestGateway::start().await;
         let person = account(&hub, AccountKind::Person, &[]);
-        let browser = Browser::signed_in(console(&hub.context).router(), &hub.context, &person);
+        let browser = Browser::signed_in(console(&hub.context).build_router(), &hub.context, &person);
         assert!(browser.post("/search/saved", &[("topics", "actor:Velvet Heron")]).await.status.is_redirection());
         let event = json!({ "Event": {
             "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "<b>Second wave",
@@ -203,7 +203,7 @@ mod tests {
     async fn a_red_hit_is_announced_without_its_title() {
         let hub = TestGateway::start().await;
         let person = account(&hub, AccountKind::Person, &[TestPermission::Cleared]);
-        let browser = Browser::signed_in(console(&hub.context).router(), &hub.context, &person);
+        let browser = Browser::signed_in(console(&hub.context).build_router(), &hub.context, &person);
         browser.post("/search/saved", &[("text", "heron"), ("red", "yes")]).await;
         let event = json!({ "Event": {
             "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "Heron at the plant", "Tag": [{ "name": "tlp:red" }],

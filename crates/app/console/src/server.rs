@@ -19,7 +19,7 @@ const CONNECTIONS_PER_ADDRESS: usize = 256;
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Binds the configured address; `None` if the console is off. `directory` holds the hub's self-signed certificate.
-pub fn bind(
+pub fn bind_listener(
     config: &ConsoleConfig,
     directory: impl Into<StateDirectory>,
     domain: &str,

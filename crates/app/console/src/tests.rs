@@ -43,7 +43,7 @@ async fn a_page_of_a_feature_is_closed_by_default_and_joins_the_layout() {
     let hub = TestGateway::start().await;
     let mut services = fixture::services(&hub.context);
     services.features.push(Arc::new(Example));
-    let router = Console::new(&hub.context, &ConsoleConfig::default(), services).unwrap().router();
+    let router = Console::new(&hub.context, &ConsoleConfig::default(), services).unwrap().build_router();
     let browser = |kind| Browser::signed_in(router.clone(), &hub.context, &account(&hub, kind, &[]));
 
     for outsider in [Browser::new(router.clone()), browser(AccountKind::Constituent)] {

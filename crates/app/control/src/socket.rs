@@ -26,7 +26,7 @@ impl Drop for SocketFile {
 /// Binds the socket, replacing a stale socket file.
 pub fn bind_socket(path: &Path) -> Result<(UnixListener, SocketFile), SocketError> {
     let io_error = |source| SocketError::Io { path: path.to_owned(), source };
-    check_directory(path)?;
+    create_and_check_parent_directory(path)?;
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(io_error(error)),
@@ -41,7 +41,7 @@ pub fn bind_socket(path: &Path) -> Result<(UnixListener, SocketFile), SocketErro
 }
 
 /// Rejects a world-writable directory, in which any user could replace the socket.
-fn check_directory(path: &Path) -> Result<(), SocketError> {
+fn create_and_check_parent_directory(path: &Path) -> Result<(), SocketError> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let io_error = |source| SocketError::Io { path: directory.to_owned(), source };
     if !directory.exists() {

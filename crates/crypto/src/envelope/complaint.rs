@@ -36,14 +36,14 @@ pub fn examine<R: Read + Seek>(
     revealed: &ObjectKey,
 ) -> Result<ComplaintFinding<R>, OpenError> {
     let start = body.stream_position()?;
-    let received = CheckedEnvelope::check(header, leaf, &mut body)?;
+    let received = CheckedEnvelope::read_and_check(header, leaf, &mut body)?;
 
     // Read the whole payload, because the defect may be in the last segment.
     match received.open(revealed).and_then(|opened| opened.payload.verify_remaining()) {
         Ok(()) => {
             // The check consumed the payload, so open the envelope again for the caller.
             body.seek(SeekFrom::Start(start))?;
-            let opened = CheckedEnvelope::check(header, leaf, body)?.open(revealed)?;
+            let opened = CheckedEnvelope::read_and_check(header, leaf, body)?.open(revealed)?;
             Ok(ComplaintFinding::InOrder(Box::new(opened)))
         }
         Err(OpenError::KeyCommitment) => Ok(ComplaintFinding::NoEvidence),

@@ -77,7 +77,7 @@ pub fn encrypt_for_audience(
     body: &mut dyn Write,
 ) -> Result<EnvelopeHeader, EncryptError> {
     let addressing = Addressing::Audience { audience: *audience.id() };
-    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| Ok(Vec::new()))
+    encrypt_and_write_envelope(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| Ok(Vec::new()))
 }
 
 /// Writes a key grant: an envelope that delivers a new audience key to each member, with its log record encrypted under that key.
@@ -101,7 +101,7 @@ pub fn encrypt_grant(
 
     check_grant_draft(draft, &addressing, recipients)?;
 
-    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |params| {
+    encrypt_and_write_envelope(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |params| {
         let context = |recipient: &Recipient<'_>| grant_context(params, &stanzas, serial, &recipient.hub);
         encrypt_padded_stanzas(recipients, audience.secret_bytes(), context)
     })
@@ -144,7 +144,7 @@ pub fn encrypt_direct(
     let stanzas = build_stanza_params(roster, count)?;
 
     let key = random_secret::<STANZA_KEY_BYTES>()?;
-    encrypt(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, body, |params| {
+    encrypt_and_write_envelope(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, body, |params| {
         encrypt_direct_stanzas(recipients, params, &stanzas, &key)
     })
 }
@@ -177,7 +177,7 @@ fn encrypt_direct_stanzas(
 /// Each envelope has a key of its own, derived from the shared secret `key` and the fresh bytes in `random`. The
 /// body starts with the stanzas from `make_stanzas`, each a key encrypted for one recipient. The content of `draft`
 /// follows, encrypted in fixed-size segments.
-pub(super) fn encrypt(
+pub(super) fn encrypt_and_write_envelope(
     draft: &EnvelopeDraft<'_>,
     addressing: Addressing,
     key: &[u8; 32],
@@ -187,7 +187,7 @@ pub(super) fn encrypt(
 ) -> Result<EnvelopeHeader, EncryptError> {
     // The content is read twice, so that it never has to fit in memory. The first pass only hashes it for the salt.
     let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
-    let content_digest = plaintext.write_segments(&mut |_| Ok(()))?;
+    let content_digest = plaintext.write_and_hash_segments(&mut |_| Ok(()))?;
 
     // The salt also covers the key and content, so different contents get different keys even if the random generator
     // repeats (as in a virtual machine restored from a snapshot).
@@ -259,7 +259,7 @@ impl BodyWriter<'_> {
         plaintext: &mut Plaintext<'_>,
         expected_digest: &[u8],
     ) -> Result<(), EncryptError> {
-        let digest = plaintext.write_segments(&mut |segment| self.encrypt_and_write_segment(segment))?;
+        let digest = plaintext.write_and_hash_segments(&mut |segment| self.encrypt_and_write_segment(segment))?;
         if digest.as_ref() == expected_digest { Ok(()) } else { Err(EncryptError::Payload) }
     }
 

@@ -59,7 +59,7 @@ pub fn open_for_audience<R: Read + Seek>(
     body: R,
     audience: &AudienceKey,
 ) -> Result<OpenedEnvelope<R>, OpenError> {
-    let received = CheckedEnvelope::check(header, leaf, body)?;
+    let received = CheckedEnvelope::read_and_check(header, leaf, body)?;
     match header.terms().addressing {
         Addressing::Audience { audience: id } if id == *audience.id() => received.open(&audience.object_key(header)?),
         Addressing::Audience { audience: id } => Err(OpenError::OtherAudience(id)),
@@ -85,7 +85,7 @@ pub fn open_grant<R: Read + Seek>(
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedGrant, OpenError> {
     // Both the header and its entry in the sender's log (the leaf) must declare a key grant.
-    let envelope = CheckedEnvelope::check(header, leaf, body)?;
+    let envelope = CheckedEnvelope::read_and_check(header, leaf, body)?;
     let params = header.terms();
     let Addressing::Grant { audience: audience_id, serial, stanzas } = params.addressing else {
         return Err(OpenError::Kind(header.kind()));
@@ -136,7 +136,7 @@ pub fn open_direct<R: Read + Seek>(
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedEnvelope<R>, OpenError> {
-    let received = CheckedEnvelope::check(header, leaf, body)?;
+    let received = CheckedEnvelope::read_and_check(header, leaf, body)?;
     let key = received.derive_direct_object_key(choice, pair)?;
     received.open(&key)
 }
@@ -152,7 +152,7 @@ pub fn direct_object_key<R: Read + Seek>(
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
 ) -> Result<ObjectKey, OpenError> {
-    CheckedEnvelope::check(header, leaf, body)?.derive_direct_object_key(choice, pair)
+    CheckedEnvelope::read_and_check(header, leaf, body)?.derive_direct_object_key(choice, pair)
 }
 
 /// An envelope whose suite, binding, length and digests have been checked.
@@ -169,14 +169,14 @@ pub(super) struct CheckedEnvelope<'a, R> {
 impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
     /// Runs the checks that need no key: `leaf` must bind `header`, and `body` must have the length and digests
     /// that `header` states.
-    pub(super) fn check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
+    pub(super) fn read_and_check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
         header.suite()?;
         header.check_bound_by(leaf)?;
 
         let layout = header.terms().layout();
         let start = body.stream_position()?;
         let expected = layout.body_bytes();
-        check_body_length(&mut body, start, expected)?;
+        check_length_and_rewind(&mut body, start, expected)?;
 
         // Hash the whole body, but keep in memory only what is needed to begin decrypting.
         let mut digester = layout.digester();
@@ -252,7 +252,7 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
 }
 
 /// Checks that `body` has exactly `expected` bytes from `start` on, and seeks back to `start`.
-fn check_body_length(body: &mut dyn Seek, start: u64, expected: u64) -> Result<(), OpenError> {
+fn check_length_and_rewind(body: &mut dyn Seek, start: u64, expected: u64) -> Result<(), OpenError> {
     let len = body.seek(SeekFrom::End(0))?.saturating_sub(start);
     if len != expected {
         return Err(LayoutError::Length { len, expected }.into());

@@ -91,7 +91,7 @@ impl<R: Read> PayloadReader<R> {
     }
 
     fn decrypt_next_segment(&mut self) -> Result<(), OpenError> {
-        if !self.later.decrypt_next(&mut self.segment)? {
+        if !self.later.read_and_decrypt_next(&mut self.segment)? {
             return Err(ContentError::Length.into());
         }
         self.locate_payload_and_check_padding(0)
@@ -106,7 +106,7 @@ impl<R: Read> PayloadReader<R> {
         let missing = self.missing - payload_len as u64;
         if missing == 0 {
             let mut segment = Zeroizing::new(Vec::new());
-            while self.later.decrypt_next(&mut segment)? {
+            while self.later.read_and_decrypt_next(&mut segment)? {
                 check_padding(segment.get(..segment.len() - SEGMENT_TAG_BYTES))?;
             }
         }
@@ -119,7 +119,7 @@ impl<R: Read> PayloadReader<R> {
 
 impl<R: Read> LaterSegments<R> {
     /// Reads the next segment into `segment` and decrypts it in place. Returns `false` if none remains.
-    fn decrypt_next(&mut self, segment: &mut Vec<u8>) -> Result<bool, OpenError> {
+    fn read_and_decrypt_next(&mut self, segment: &mut Vec<u8>) -> Result<bool, OpenError> {
         let Some(piece) = self.layout.piece(self.piece) else { return Ok(false) };
         segment.resize((piece.end - piece.start) as usize, 0);
         self.body.read_exact(segment)?;

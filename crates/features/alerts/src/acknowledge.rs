@@ -9,10 +9,10 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::author::AlertAuthor;
-use crate::compose::new_id;
+use crate::compose::new_time_ordered_id;
 use crate::error::{AlertError, no_alert_error};
 use crate::index::AlertRow;
-use crate::release::{AlertRelease, address_only_to, urgent_parameters};
+use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;
 use crate::views::AlertEntry;
 
@@ -25,7 +25,7 @@ impl AlertService {
     }
 
     /// Sends this hub's receipt for an alert. Returns `false` if none was due.
-    pub(crate) fn send_receipt(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    pub(crate) fn send_receipt_if_due(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let index = self.index.lock();
         let due = index.alerts.get(id).filter(|row| index.find_receipt_time(row, &self.hub.id()).is_none()).cloned();
         drop(index);
@@ -39,7 +39,7 @@ impl AlertService {
     fn acknowledge_once(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
         let _writing = self.writing.lock();
         let reader = self.reader(author);
-        let row = self.find_row(id)?.ok_or_else(no_alert_error)?;
+        let row = self.find_current_alert_row(id)?.ok_or_else(no_alert_error)?;
         let entry = self.build_entry(&reader, &row)?.ok_or_else(no_alert_error)?;
 
         if entry.own {
@@ -74,7 +74,7 @@ impl AlertService {
 
     fn plan_reply_with_label(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
         let message = Message {
-            id: new_id().hyphenated(),
+            id: new_time_ordered_id().hyphenated(),
             kind,
             tlp,
             exercise: row.exercise,
@@ -86,7 +86,7 @@ impl AlertService {
             text: String::new(),
         };
         let sender = if self.is_published_here(&row.handle) { None } else { Some(row.handle.origin) };
-        let parameters = urgent_parameters(MESSAGE_MEDIA_TYPE, address_only_to(sender));
+        let parameters = build_urgent_parameters(MESSAGE_MEDIA_TYPE, build_exclusive_addressing(sender));
 
         // Avoid the urgent flag: it is visible in the log, and would tell every member which hubs got an alert. A single object is
         // signed at once anyway. Set the flag only if a contribution tier would otherwise withhold the reply.

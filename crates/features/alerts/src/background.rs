@@ -59,13 +59,13 @@ impl AlertService {
         announced_generation: Option<u64>,
         next_deadline: Option<u64>,
     ) -> Result<Option<(u64, Option<u64>)>, ServiceError> {
-        let index = self.refresh_index()?;
+        let index = self.lock_and_refresh_index()?;
         let now = self.now();
         let deadline_passed = next_deadline.is_some_and(|deadline| deadline <= now);
         if announced_generation == Some(index.generation) && !deadline_passed {
             return Ok(None);
         }
-        Ok(Some((index.generation, index.next_deadline(now))))
+        Ok(Some((index.generation, index.find_next_deadline(now))))
     }
 
     async fn run_receipt_loop(self: &Arc<Self>) {
@@ -73,7 +73,7 @@ impl AlertService {
         let mut is_failing = false;
         loop {
             sleep(RECEIPT_PAUSE).await;
-            let round = self.run_blocking_with_service(Self::log_steps_and_send_receipt).await;
+            let round = self.run_blocking_with_service(Self::run_maintenance_round).await;
 
             let was_failing = std::mem::replace(&mut is_failing, round.is_err());
             match round {
@@ -91,7 +91,7 @@ impl AlertService {
 
     /// Logs pending lifecycle steps, withdraws orphaned early warnings and sends one receipt. Returns whether more
     /// receipts may be pending.
-    pub(crate) fn log_steps_and_send_receipt(&self) -> Result<bool, ServiceError> {
+    pub(crate) fn run_maintenance_round(&self) -> Result<bool, ServiceError> {
         self.log_pending_alert_steps()?;
         self.withdraw_orphaned_warnings()?;
         self.send_next_receipt()
@@ -101,7 +101,7 @@ impl AlertService {
     fn send_next_receipt(&self) -> Result<bool, ServiceError> {
         loop {
             let Some(id) = self.index.lock().unreceipted.pop_last() else { return Ok(false) };
-            match self.send_receipt(&id) {
+            match self.send_receipt_if_due(&id) {
                 Ok(false) => {}
                 Ok(true) => return Ok(true),
                 // Policy or an operator forbids this receipt. Skip it, so that it does not block the others.

@@ -37,7 +37,7 @@ impl AlertFormParser {
 
         // An invalid field gets a stand-in value, so that parsing goes on and all errors are reported together.
         let alert = Alert {
-            id: self.parse_uuid("id", &form.id).unwrap_or_else(new_id).hyphenated(),
+            id: self.parse_uuid("id", &form.id).unwrap_or_else(new_time_ordered_id).hyphenated(),
             version: 1,
             tlp: self.require_field("label", tlp).unwrap_or(Tlp::Red),
             exercise: form.exercise,
@@ -47,13 +47,13 @@ impl AlertFormParser {
             title: form.title.trim().to_owned(),
             description: form.description.trim().to_owned(),
             note: String::new(),
-            sectors: split_comma_lists(&form.sectors, str::to_lowercase),
-            countries: split_comma_lists(&form.countries, normalise_country_code),
+            sectors: parse_comma_lists(&form.sectors, str::to_lowercase),
+            countries: parse_comma_lists(&form.countries, normalise_country_code),
             aware_at: Some(self.parse_awareness_time(&form.aware_at)),
 
             // Without a stated deadline, the severity decides how soon recipients must acknowledge.
             acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
-            related: split_comma_lists(&form.related, str::to_lowercase),
+            related: parse_comma_lists(&form.related, str::to_lowercase),
 
             // Set only in an early warning, which forwards another alert.
             warns_of: None,
@@ -69,7 +69,7 @@ impl AlertFormParser {
     ///
     /// A duty officer sends an update as an incident develops. Invalid fields are recorded in `self.faults`, and
     /// the result is valid only if there are none.
-    pub(crate) fn apply_update(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
+    pub(crate) fn build_updated_alert(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
         let severity = self.parse_severity(&form.severity).unwrap_or(previous.severity);
 
         // Raising the severity sets a new deadline, so recipients must acknowledge again.
@@ -84,9 +84,9 @@ impl AlertFormParser {
 
             // The note describes this update, so it is never carried over.
             note: form.note.trim().to_owned(),
-            sectors: keep_old_if_empty(split_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
+            sectors: keep_old_if_empty(parse_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
             countries: keep_old_if_empty(
-                split_comma_lists(&form.countries, normalise_country_code),
+                parse_comma_lists(&form.countries, normalise_country_code),
                 previous.countries,
             ),
 
@@ -94,7 +94,7 @@ impl AlertFormParser {
             acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(deadline.or(previous.acknowledge_by)),
 
             // Related objects are added to the earlier ones.
-            related: split_comma_lists(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
+            related: parse_comma_lists(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
             sensor: form.sensor.as_ref().map(|sensor| self.parse_sensor_report(sensor)).or(previous.sensor),
             ..previous
         };
@@ -194,7 +194,7 @@ fn keep_old_if_empty(new: Vec<String>, old: Vec<String>) -> Vec<String> {
 }
 
 /// Generates a time-ordered UUID, so that alerts sent within the same second sort correctly.
-pub(crate) fn new_id() -> ObjectUuid {
+pub(crate) fn new_time_ordered_id() -> ObjectUuid {
     ObjectUuid(uuid::Uuid::now_v7().into_bytes())
 }
 
@@ -211,7 +211,7 @@ pub(crate) fn trim_non_empty(text: &str) -> Option<&str> {
 }
 
 /// Splits the entries of `list` at commas, normalises the words with `normalise` and removes duplicates.
-pub(crate) fn split_comma_lists(list: &[String], normalise: fn(&str) -> String) -> Vec<String> {
+pub(crate) fn parse_comma_lists(list: &[String], normalise: fn(&str) -> String) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(trim_non_empty).map(normalise);
     words.filter(|word| seen.insert(word.clone())).collect()

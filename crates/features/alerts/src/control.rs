@@ -22,7 +22,7 @@ use serde_json::json;
 use crate::author::AlertAuthor;
 use crate::cases::{CaseDetail, CaseFilter, CaseList, NoteForm, NoteList, PublishDraft};
 use crate::error::{AlertError, no_case_error, no_object_error};
-use crate::forms::{ClearForm, FORM_BYTES_MAX, form_from_json};
+use crate::forms::{ClearForm, FORM_BYTES_MAX, parse_json_form};
 use crate::service::AlertService;
 use crate::views::{
     AlertDetail, AlertEntry, AlertFilter, AlertSendResult, EarlyWarningDraft, Escalation, MessageEntry,
@@ -56,20 +56,20 @@ pub(crate) enum AlertApiError {
     Other(ApiError),
 }
 
-pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
+pub(crate) fn build_router(alerts: Arc<AlertService>) -> Router {
     Router::new()
         .route("/v1/alerts", get(handle_list_alerts).post(handle_send_alert))
         .route("/v1/alerts/{id}", get(handle_show_alert))
         .route("/v1/alerts/{id}/update", post(handle_update_alert))
-        .route("/v1/alerts/{id}/clear", post(handle_clear_alert))
+        .route("/v1/alerts/{id}/clear", post(handle_send_all_clear))
         .route("/v1/alerts/{id}/acknowledge", post(handle_acknowledge))
         .route("/v1/alerts/{id}/early-warning", post(handle_send_early_warning))
         .route("/v1/alerts/{id}/early-warning/draft", post(handle_draft_early_warning))
-        .route("/v1/messages", get(handle_list_messages).post(send_message))
+        .route("/v1/messages", get(handle_list_messages).post(handle_send_message))
         .route("/v1/messages/{id}", get(handle_show_thread))
         .route("/v1/cases", get(handle_list_cases).post(handle_create_case))
         .route("/v1/cases/{id}", get(handle_show_case))
-        .route("/v1/notes", post(add_note))
+        .route("/v1/notes", post(handle_publish_note))
         .route("/v1/notes/{id}", get(handle_list_notes))
         .with_state(alerts)
 }
@@ -93,10 +93,10 @@ async fn handle_send_alert(State(alerts): Service, body: Body) -> Reply<AlertSen
 
 async fn handle_update_alert(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = parse_uuid(&id)?;
-    Ok(Json(alerts.update(&AlertAuthor::operator(), id, read_form(body).await?).await?))
+    Ok(Json(alerts.send_update(&AlertAuthor::operator(), id, read_form(body).await?).await?))
 }
 
-async fn handle_clear_alert(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
+async fn handle_send_all_clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
     let id = parse_uuid(&id)?;
     Ok(Json(alerts.send_all_clear(&AlertAuthor::operator(), id, read_form::<ClearForm>(body).await?.note).await?))
 }
@@ -133,7 +133,7 @@ async fn handle_show_thread(State(alerts): Service, Path(id): Path<String>) -> R
     read_as_operator(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.read_thread(reader, &id)? })).await
 }
 
-async fn send_message(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
+async fn handle_send_message(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
     Ok(Json(alerts.send_message(&AlertAuthor::operator(), read_form(body).await?).await?))
 }
 
@@ -161,7 +161,7 @@ async fn handle_create_case(
     publish_draft(&alerts, caller, draft, mode).await
 }
 
-async fn add_note(
+async fn handle_publish_note(
     State(alerts): Service,
     caller: Caller,
     Params(mode): Params<DraftMode>,
@@ -193,7 +193,7 @@ async fn read_as_operator<T: Send + 'static>(
 }
 
 async fn read_form<T: DeserializeOwned + Default>(body: Body) -> Result<T, AlertApiError> {
-    form_from_json(&read_body_within_limit(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
+    parse_json_form(&read_body_within_limit(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
 }
 
 const LISTS: &str = "`cresset alert list` and `cresset alert messages` show the ids";

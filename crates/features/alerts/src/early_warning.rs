@@ -14,10 +14,10 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::author::AlertAuthor;
-use crate::compose::{default_deadline, new_id, trim_non_empty};
+use crate::compose::{default_deadline, new_time_ordered_id, trim_non_empty};
 use crate::error::{AlertError, no_alert_error, not_sent_error};
 use crate::forms::EarlyWarningForm;
-use crate::release::{AlertRelease, address_only_to, urgent_parameters};
+use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;
 use crate::views::{AlertSendResult, EarlyWarningChannel, EarlyWarningDraft};
 
@@ -98,12 +98,12 @@ impl AlertService {
 
         // Work out which member hubs would get it, after clearing optional fields that may identify a victim or a
         // person. `withheld` collects explanations of what is left out, for the sender to read.
-        let (release, mut withheld) = self.plan_redacted_warning(&mut warning, &floor, members)?;
+        let (release, mut withheld) = self.redact_and_plan_warning(&mut warning, &floor, members)?;
 
         // Channels lead out of the hub, so policy must also allow the alert to be shown externally.
         let is_permitted = self.is_visible_externally(&opened)?;
-        let channels = self.select_channels(warning.tlp, is_permitted, &mut withheld);
-        let hubs = self.sorted_hub_names(release.recipients());
+        let channels = self.select_channels_and_explain_exclusions(warning.tlp, is_permitted, &mut withheld);
+        let hubs = self.list_sorted_hub_names(release.recipients());
 
         // Show how long ago the incident became known.
         let elapsed_s = now.saturating_sub(warning.aware_at.unwrap_or(now));
@@ -113,7 +113,7 @@ impl AlertService {
         // example, it already was), or the warning needs a second approval or has no recipient.
         draft.obstacle = if let Some(obstacle) = find_disclosure_obstacle(&release, &floor) {
             Some(obstacle)
-        } else if let Some(obstacle) = self.find_early_warning_obstacle(id, &source, self.is_own(&opened))? {
+        } else if let Some(obstacle) = self.find_early_warning_obstacle(id, &source, self.is_authored_here(&opened))? {
             Some(obstacle)
         } else {
             self.find_delivery_obstacle(&draft, &floor)?
@@ -124,13 +124,13 @@ impl AlertService {
     /// Plans the release of `warning`, and describes what is withheld.
     ///
     /// Channels receive the object as stored here, so the fields that policy would withhold from every hub are removed.
-    fn plan_redacted_warning(
+    fn redact_and_plan_warning(
         &self,
         warning: &mut Alert,
         floor: &Marking,
         members: Vec<HubId>,
     ) -> Result<(AlertRelease, Vec<String>), ServiceError> {
-        let parameters = urgent_parameters(ALERT_MEDIA_TYPE, address_only_to(members));
+        let parameters = build_urgent_parameters(ALERT_MEDIA_TYPE, build_exclusive_addressing(members));
         let trial = self.plan_release(warning, Some(floor), parameters.clone())?;
         let mut withheld = Vec::new();
         for field in find_identifying_fields(&trial) {
@@ -140,7 +140,7 @@ impl AlertService {
         }
 
         let release = self.plan_release(warning, Some(floor), parameters)?;
-        withheld.extend(self.describe_withheld(&release));
+        withheld.extend(self.describe_withheld_parts(&release));
         Ok((release, withheld))
     }
 
@@ -176,7 +176,7 @@ impl AlertService {
         source: &Alert,
         is_own: bool,
     ) -> Result<Option<String>, ServiceError> {
-        let sent = self.refresh_index()?.early_warnings_about(id).find(|row| row.own && !row.cleared).cloned();
+        let sent = self.lock_and_refresh_index()?.iter_early_warnings_about(id).find(|row| row.own && !row.cleared).cloned();
         if source.warns_of.is_some() {
             return Ok(Some("this alert is already an early warning".to_owned()));
         }
@@ -203,9 +203,9 @@ impl AlertService {
     /// channels, so without this check a warning that goes only to channels would need no approval.
     pub(crate) fn needs_second_approval(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
         let others = self.hub.membership().active_hubs().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
-        let everybody = address_only_to(others.into_iter().filter(|hub| *hub != self.hub.id()));
+        let everybody = build_exclusive_addressing(others.into_iter().filter(|hub| *hub != self.hub.id()));
         Ok(self
-            .plan_release(warning, floor, urgent_parameters(ALERT_MEDIA_TYPE, everybody))?
+            .plan_release(warning, floor, build_urgent_parameters(ALERT_MEDIA_TYPE, everybody))?
             .planned
             .plan
             .audit
@@ -214,7 +214,7 @@ impl AlertService {
 
     /// Withdraws this hub's early warnings for withdrawn alerts, because a warning repeats the alert's text.
     pub(crate) fn withdraw_orphaned_warnings(&self) -> Result<(), ServiceError> {
-        let index = self.refresh_index()?;
+        let index = self.lock_and_refresh_index()?;
         let mut orphans = Vec::new();
         for row in index.alerts.values().filter(|row| row.own) {
             if let Some(alert) = row.warns_of
@@ -241,7 +241,7 @@ impl AlertService {
         members.map(|hub| hub.id).collect()
     }
 
-    fn select_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
+    fn select_channels_and_explain_exclusions(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
         let mut open = Vec::new();
         for EarlyWarningChannel { name, ceiling } in self.channels.lock().iter() {
             let outcome = if tlp == Tlp::Red {
@@ -274,7 +274,7 @@ fn find_disclosure_obstacle(release: &AlertRelease, floor: &Marking) -> Option<S
 /// Builds an early warning, without a deadline, from the alert `source` and the changes in `form`.
 fn compose_warning(source: &Alert, form: &EarlyWarningForm, stored_at: u64) -> Alert {
     let mut warning = Alert {
-        id: new_id().hyphenated(),
+        id: new_time_ordered_id().hyphenated(),
         version: 1,
         kind: AlertKind::EarlyWarning,
         cleared: false,

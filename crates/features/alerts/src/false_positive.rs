@@ -28,7 +28,7 @@ impl AlertService {
     /// false-positive sighting, a record that takes the indicator out of this hub's block lists without waiting for
     /// the hub that published it. Returns a warning for the analyst if indicators stay in detection, and `None` if
     /// the sighting was stored or there was nothing to remove.
-    pub(crate) fn add_false_positive(
+    pub(crate) fn record_false_positive_sighting(
         &self,
         author: &AlertAuthor,
         target: &FalsePositiveTarget,

@@ -16,7 +16,7 @@ const FIELDS_MAX: usize = 32;
 ///
 /// # Errors
 /// Lists each field that is unknown or has the wrong type.
-pub fn form_from_json<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, FieldErrors> {
+pub fn parse_json_form<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, FieldErrors> {
     if body.trim_ascii().is_empty() {
         return Ok(T::default());
     }

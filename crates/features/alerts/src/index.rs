@@ -59,7 +59,7 @@ impl AlertRow {
         self.handle.object.uuid
     }
 
-    pub(crate) fn is_past_deadline(&self, now: u64) -> bool {
+    pub(crate) fn is_open_past_deadline(&self, now: u64) -> bool {
         !self.cleared && self.acknowledge_by.is_some_and(|deadline| deadline <= now)
     }
 }
@@ -104,11 +104,11 @@ impl AlertIndex {
         known.is_some_and(|known| known.object == handle.object)
     }
 
-    pub(crate) fn messages_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<MessageRow>> + use<'_> {
+    pub(crate) fn iter_messages_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<MessageRow>> + use<'_> {
         self.iter_referrers(*id).filter_map(|id| self.messages.get(id))
     }
 
-    pub(crate) fn early_warnings_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<AlertRow>> {
+    pub(crate) fn iter_early_warnings_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<AlertRow>> {
         self.iter_referrers(*id).filter_map(|id| self.alerts.get(id))
     }
 
@@ -116,9 +116,9 @@ impl AlertIndex {
     /// acknowledgements.
     pub(crate) fn collect_thread(&self, id: &ObjectUuid) -> Vec<Arc<MessageRow>> {
         let mut rows = Vec::new();
-        for row in self.messages_about(id).filter(|row| !row.is_receipt_or_acknowledgement()) {
+        for row in self.iter_messages_about(id).filter(|row| !row.is_receipt_or_acknowledgement()) {
             rows.push(row.clone());
-            rows.extend(self.messages_about(&row.handle.object.uuid).cloned());
+            rows.extend(self.iter_messages_about(&row.handle.object.uuid).cloned());
         }
         rows.extend(self.messages.get(id).cloned());
         rows.retain(|row| !row.is_receipt_or_acknowledgement());
@@ -128,7 +128,7 @@ impl AlertIndex {
     /// Returns the time of `hub`'s first receipt or acknowledgement for `alert`.
     pub(crate) fn find_receipt_time(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
         let receipts = self
-            .messages_about(&alert.id())
+            .iter_messages_about(&alert.id())
             .filter(|row| row.handle.origin == *hub && row.is_receipt_or_acknowledgement());
         receipts.map(|row| row.at).min()
     }
@@ -140,10 +140,10 @@ impl AlertIndex {
                 && row.kind == MessageKind::Acknowledgement
                 && (alert.acknowledge_by.is_none() || row.deadline == alert.acknowledge_by)
         };
-        self.messages_about(&alert.id()).filter(counts).min_by_key(|row| row.at)
+        self.iter_messages_about(&alert.id()).filter(counts).min_by_key(|row| row.at)
     }
 
-    pub(crate) fn next_deadline(&self, now: u64) -> Option<u64> {
+    pub(crate) fn find_next_deadline(&self, now: u64) -> Option<u64> {
         let open = self.alerts.values().filter(|row| !row.cleared);
         open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()
     }

@@ -25,12 +25,12 @@ const TOPIC: &str = "alert step";
 impl AlertService {
     /// Logs that a channel has accepted an early warning from this hub. Idempotent and blocking.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
-        let row = self.find_row(warning)?.filter(|row| row.own).ok_or_else(no_alert_error)?;
+        let row = self.find_current_alert_row(warning)?.filter(|row| row.own).ok_or_else(no_alert_error)?;
         let name = format!("{warning}/{channel}");
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
-            let step = AlertShare { channel, ..build_step_share(&row, AlertStep::Delivered) };
-            self.publisher.log().log_once(TOPIC, [step.to_bytes()])?;
+            let step = AlertShare { channel, ..build_step_record(&row, AlertStep::Delivered) };
+            self.publisher.log().log_private_records_once(TOPIC, [step.to_bytes()])?;
             self.deliveries.set(&name, &self.now().to_be_bytes())?;
             self.changed.send_replace(());
         }
@@ -47,12 +47,12 @@ impl AlertService {
 
     pub(crate) fn log_pending_alert_steps(&self) -> Result<(), ServiceError> {
         let _logging = self.logging.lock();
-        let mut index = self.refresh_index()?;
+        let mut index = self.lock_and_refresh_index()?;
         let ids = std::mem::take(&mut index.unlogged);
         let rows = ids.iter().filter_map(|id| index.alerts.get(id));
         let steps: Vec<AlertShare> = rows.flat_map(|row| self.collect_lifecycle_steps(&index, row)).collect();
         drop(index);
-        let logged = self.publisher.log().log_once(TOPIC, steps.iter().map(AlertShare::to_bytes));
+        let logged = self.publisher.log().log_private_records_once(TOPIC, steps.iter().map(AlertShare::to_bytes));
         logged.inspect_err(|_| self.index.lock().unlogged.extend(ids))
     }
 
@@ -69,13 +69,13 @@ impl AlertService {
 
         let mut steps = Vec::new();
         if row.own {
-            steps.push(build_step_share(row, classify_sending_step(row)));
+            steps.push(build_step_record(row, classify_sending_step(row)));
         }
 
-        for hub in self.list_acknowledging_hubs(row) {
+        for hub in self.list_hubs_expected_to_acknowledge(row) {
             let Some(message) = index.find_acknowledgement(row, &hub) else { continue };
             if !is_of_earlier_log(&message.handle) {
-                steps.push(build_acknowledgement_share(row, hub, message.about_version));
+                steps.push(build_acknowledgement_record(row, hub, message.about_version));
             }
         }
         steps
@@ -92,16 +92,16 @@ fn classify_sending_step(row: &AlertRow) -> AlertStep {
 }
 
 /// Builds the log record of an acknowledgement. A hub cannot acknowledge a version that does not exist yet.
-fn build_acknowledgement_share(row: &AlertRow, hub: HubId, stated_version: Option<u64>) -> AlertShare {
+fn build_acknowledgement_record(row: &AlertRow, hub: HubId, stated_version: Option<u64>) -> AlertShare {
     let current = row.handle.object.version;
     let version = match stated_version {
         Some(stated) => current.min(ObjectVersion(stated)),
         None => current,
     };
-    AlertShare { hub: Some(hub), version, ..build_step_share(row, AlertStep::Acknowledged) }
+    AlertShare { hub: Some(hub), version, ..build_step_record(row, AlertStep::Acknowledged) }
 }
 
-fn build_step_share(row: &AlertRow, step: AlertStep) -> AlertShare {
+fn build_step_record(row: &AlertRow, step: AlertStep) -> AlertShare {
     AlertShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

@@ -41,7 +41,7 @@ pub use cresset_interop::alert::{
 pub use early_warning::{EARLY_WARNING_ROLES, has_release_limits};
 pub use error::AlertError;
 pub use forms::{
-    AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm, form_from_json,
+    AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm, parse_json_form,
 };
 pub use service::AlertService;
 pub use views::{

@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::author::AlertAuthor;
 use crate::error::AlertError;
-use crate::release::address_only_to;
+use crate::release::build_exclusive_addressing;
 use crate::service::{AlertService, is_from_transfer};
 
 const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is in another consortium: messages do not cross a bridge \
@@ -33,7 +33,7 @@ pub(crate) struct MessageSubject {
 
 impl MessageSubject {
     /// Gives `message` the label, the exercise flag and the version that it inherits.
-    pub(crate) fn apply_to(&self, message: &mut Message) {
+    pub(crate) fn set_inherited_fields(&self, message: &mut Message) {
         message.tlp = message.tlp.max(self.tlp);
         message.exercise = self.marking.exercise;
         message.about_version = Some(self.version);
@@ -41,7 +41,7 @@ impl MessageSubject {
 
     /// Addresses the hubs that the author has `chosen`, or else all that the object allows.
     pub(crate) fn select_recipients(&self, chosen: Addressing) -> Addressing {
-        address_only_to(if chosen.only { chosen.to } else { self.audience.clone() })
+        build_exclusive_addressing(if chosen.only { chosen.to } else { self.audience.clone() })
     }
 
     /// Warns of those who miss the message, and of a label `tlp` that its author may not expect.
@@ -56,7 +56,7 @@ impl MessageSubject {
 
 impl AlertService {
     /// Refuses a label that is weaker than the subject's, and recipients outside its audience.
-    pub(crate) fn check_within_subject(
+    pub(crate) fn check_label_and_audience(
         &self,
         subject: &MessageSubject,
         label: Option<Tlp>,
@@ -69,7 +69,7 @@ impl AlertService {
 
         if !addressing.to.is_subset(&subject.audience) {
             let hubs: Vec<String> =
-                self.sorted_hub_names(&subject.audience).into_iter().map(|hub| hub.country).collect();
+                self.list_sorted_hub_names(&subject.audience).into_iter().map(|hub| hub.country).collect();
             let reason = format!("a message about this object may go to {} only", hubs.join(", "));
             return Err(FieldErrors::of("to", reason).into());
         }
@@ -102,7 +102,7 @@ impl AlertService {
         let unreached = self.describe_unreached_consortia(&opened, kind, marking.tlp, &holders, &snapshot);
 
         // The text may quote the object, which can raise the label and narrow the audience.
-        let (audience, quotable_tlp) = select_audience(&opened, unit, holders);
+        let (audience, quotable_tlp) = select_audience_and_label(&opened, unit, holders);
         if audience.is_empty() {
             return Err(FieldErrors::of("about", "no other hub has this object").into());
         }
@@ -178,7 +178,7 @@ fn find_inherited_marking(object: &AuthorisedView, unit: Option<&ObjectUuid>) ->
 }
 
 /// Selects the holders that may get a message, and the label that it needs for the other parts which it may quote.
-fn select_audience(
+fn select_audience_and_label(
     object: &AuthorisedView,
     unit: Option<&ObjectUuid>,
     mut holders: BTreeMap<HubId, Tlp>,

@@ -13,12 +13,12 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::author::AlertAuthor;
-use crate::compose::{AlertFormParser, new_id};
+use crate::compose::{AlertFormParser, new_time_ordered_id};
 use crate::error::AlertError;
 use crate::false_positive::FalsePositiveTarget;
 use crate::forms::MessageForm;
 use crate::message_subject::MessageSubject;
-use crate::release::{AlertRelease, address_only_to, urgent_parameters};
+use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::send::validate_addressing;
 use crate::service::{AlertService, parse_optional_uuid};
 use crate::views::AlertSendResult;
@@ -68,15 +68,15 @@ impl AlertService {
             None => None,
         };
         if let Some(subject) = &subject {
-            self.check_within_subject(subject, label, &addressing)?;
+            self.check_label_and_audience(subject, label, &addressing)?;
             addressing = subject.select_recipients(addressing);
-            subject.apply_to(&mut message);
+            subject.set_inherited_fields(&mut message);
         }
 
         // Ask policy who may get it, with the object's restrictions as the minimum (`floor`), and send it.
         let floor = subject.as_ref().map(|subject| &subject.marking);
         let release = self.plan_message(&message, floor, build_message_parameters(addressing))?;
-        let mut result = self.release_message(author, form, &message, release)?;
+        let mut result = self.publish_message_and_copy(author, form, &message, release)?;
 
         // Tell the author if the inherited limits changed the label or leave somebody out.
         if let Some(subject) = subject {
@@ -95,7 +95,7 @@ impl AlertService {
     }
 
     /// Releases a planned message and, if the form asks for it, a copy for the other holders of its object.
-    fn release_message(
+    fn publish_message_and_copy(
         &self,
         author: &AlertAuthor,
         form: &MessageForm,
@@ -119,7 +119,7 @@ impl AlertService {
 
     /// Removes a reported value from detection at this hub. Returns a warning if it stays.
     fn remove_from_detection(&self, author: &AlertAuthor, target: &FalsePositiveTarget) -> Option<String> {
-        match self.add_false_positive(author, target) {
+        match self.record_false_positive_sighting(author, target) {
             Ok(warning) => warning.map(str::to_owned),
             Err(error) => Some(format!("the value stays in block lists and streams: {error}")),
         }
@@ -139,7 +139,7 @@ impl AlertService {
 
         // An invalid field gets a stand-in value, so that all errors are reported together.
         let message = Message {
-            id: new_id().hyphenated(),
+            id: new_time_ordered_id().hyphenated(),
             kind: parser.require_field("kind", kind).unwrap_or(MessageKind::Request),
             tlp: label.unwrap_or(Tlp::Clear),
             exercise: false,
@@ -179,7 +179,7 @@ impl AlertService {
         self.check_has_recipients(&release)?;
         // A message is useless if policy withholds its text, so ask the author to reword it.
         if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
-            return Err(FieldErrors::of("text", self.describe_withheld(&release).join("; ")).into());
+            return Err(FieldErrors::of("text", self.describe_withheld_parts(&release).join("; ")).into());
         }
         Ok(release)
     }
@@ -206,14 +206,14 @@ impl AlertService {
             return Err(FieldErrors::of("all_holders", reason).into());
         }
 
-        let others = self.find_unanswered_holders(&about, &subject, release)?;
+        let others = self.find_holders_outside_release(&about, &subject, release)?;
         if others.is_empty() {
             return Ok(None);
         }
 
         // The copy is marked as strictly as both the answer and the object.
         let message = Message {
-            id: new_id().hyphenated(),
+            id: new_time_ordered_id().hyphenated(),
             tlp: answer.tlp.max(subject.tlp),
             about: request.about,
             about_version: Some(subject.version),
@@ -221,7 +221,7 @@ impl AlertService {
             ..answer.clone()
         };
         let marking = subject.marking.merge(&release.planned.parsed.object.marking);
-        let parameters = build_message_parameters(address_only_to(others));
+        let parameters = build_message_parameters(build_exclusive_addressing(others));
 
         // Fail now if policy would refuse the copy. The result is dropped, because policy is asked again on
         // sending.
@@ -244,7 +244,7 @@ impl AlertService {
     }
 
     /// Finds the hubs that hold the object `about` and do not get `release`.
-    fn find_unanswered_holders(
+    fn find_holders_outside_release(
         &self,
         about: &ObjectUuid,
         subject: &MessageSubject,
@@ -289,5 +289,5 @@ fn merge_send_results(result: &mut AlertSendResult, other: AlertSendResult) {
 
 /// Builds the parameters to publish a message at normal priority.
 fn build_message_parameters(addressing: Addressing) -> PublishParameters {
-    PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) }
+    PublishParameters { urgent: false, ..build_urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) }
 }

@@ -31,7 +31,7 @@ impl AlertService {
     /// The alerts that the reader sees, newest first.
     pub fn list(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<AlertEntry>, ServiceError> {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
-        let mut rows: Vec<Arc<AlertRow>> = self.refresh_index()?.alerts.values().filter(fits).cloned().collect();
+        let mut rows: Vec<Arc<AlertRow>> = self.lock_and_refresh_index()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
 
         let mut entries = Vec::new();
@@ -51,22 +51,22 @@ impl AlertService {
 
     /// Returns the list entry for one alert, or `None` if it is absent or hidden.
     pub fn find_entry(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertEntry>, ServiceError> {
-        self.find_row(id)?.map_or(Ok(None), |row| self.build_entry(reader, &row))
+        self.find_current_alert_row(id)?.map_or(Ok(None), |row| self.build_entry(reader, &row))
     }
 
     /// One alert with its content, receipts, early warnings and messages. Reading TLP:RED is logged.
     pub fn read_detail(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertDetail>, ServiceError> {
-        let Some(row) = self.find_row(id)? else { return Ok(None) };
+        let Some(row) = self.find_current_alert_row(id)? else { return Ok(None) };
         let Some(mut entry) = self.build_entry(reader, &row)? else { return Ok(None) };
         if entry.alert.is_none() {
             entry.alert = reader.open(&row.handle)?.and_then(|opened| Alert::from_view(opened.view()));
         }
 
-        let mut warnings: Vec<Arc<AlertRow>> = self.index.lock().early_warnings_about(id).cloned().collect();
+        let mut warnings: Vec<Arc<AlertRow>> = self.index.lock().iter_early_warnings_about(id).cloned().collect();
         warnings.sort_unstable_by_key(|row| (row.handle.stored, row.id()));
         let early_warnings = warnings.iter().filter_map(|row| self.build_entry(reader, row).transpose());
 
-        let is_sender = entry.own && is_staff(reader);
+        let is_sender = entry.own && is_in_own_organisation(reader);
         Ok(Some(AlertDetail {
             receipts: if is_sender { self.list_recipient_statuses(reader, &row)? } else { Vec::new() },
             early_warnings: early_warnings.collect::<Result<_, _>>()?,
@@ -78,7 +78,7 @@ impl AlertService {
 
     /// Lists the overdue open alerts, ordered by deadline. Empty outside the hub's own organisation.
     pub fn list_escalations(&self, reader: &Reader<'_>) -> Result<Vec<Escalation>, ServiceError> {
-        let index = self.refresh_index()?;
+        let index = self.lock_and_refresh_index()?;
         let mut rows: Vec<_> = index.alerts.values().filter(|row| self.is_overdue(&index, row)).cloned().collect();
         drop(index);
         rows.sort_unstable_by_key(|row| (row.acknowledge_by, row.id()));
@@ -94,8 +94,8 @@ impl AlertService {
         Ok(escalations)
     }
 
-    pub(crate) fn find_row(&self, id: &ObjectUuid) -> Result<Option<Arc<AlertRow>>, ServiceError> {
-        Ok(self.refresh_index()?.alerts.get(id).cloned())
+    pub(crate) fn find_current_alert_row(&self, id: &ObjectUuid) -> Result<Option<Arc<AlertRow>>, ServiceError> {
+        Ok(self.lock_and_refresh_index()?.alerts.get(id).cloned())
     }
 
     /// Builds the list entry of an alert as `reader` sees it. Returns `None` if the alert is hidden or superseded.
@@ -116,12 +116,12 @@ impl AlertService {
 
         // Only the hub's own staff see whether an alert is acknowledged or overdue.
         let index = self.index.lock();
-        let acknowledgement = if is_staff(reader) { index.find_acknowledgement(row, &self.hub.id()) } else { None };
+        let acknowledgement = if is_in_own_organisation(reader) { index.find_acknowledgement(row, &self.hub.id()) } else { None };
 
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
             version: row.handle.object.version.0,
-            from: self.sender_name(&row.handle, &grant),
+            from: self.find_visible_sender_name(&row.handle, &grant),
             own: row.own,
             tlp: alert.as_ref().map_or(row.tlp, |content| content.0.tlp),
             exercise: row.exercise,
@@ -130,28 +130,28 @@ impl AlertService {
             stored: row.handle.stored.0,
             acknowledge_by: row.acknowledge_by,
             acknowledged: acknowledgement.map(|message| message.at),
-            overdue: is_staff(reader) && self.is_overdue(&index, row),
+            overdue: is_in_own_organisation(reader) && self.is_overdue(&index, row),
             alert: alert.map(|content| content.0.clone()),
         }))
     }
 
-    pub(crate) fn sender_name(&self, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
-        if grant.is_anonymous() { HubName::default() } else { self.hub_name(&handle.origin) }
+    pub(crate) fn find_visible_sender_name(&self, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
+        if grant.is_anonymous() { HubName::default() } else { self.look_up_hub_name(&handle.origin) }
     }
 
     /// The hubs whose acknowledgements are tracked here: all recipients if this hub sent the alert, otherwise only this hub.
-    pub(crate) fn list_acknowledging_hubs(&self, row: &AlertRow) -> Vec<HubId> {
+    pub(crate) fn list_hubs_expected_to_acknowledge(&self, row: &AlertRow) -> Vec<HubId> {
         if row.own { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
     }
 
     fn is_overdue(&self, index: &AlertIndex, row: &AlertRow) -> bool {
-        row.is_past_deadline(self.now())
-            && self.list_acknowledging_hubs(row).iter().any(|hub| self.has_hub_missed_deadline(index, row, hub))
+        row.is_open_past_deadline(self.now())
+            && self.list_hubs_expected_to_acknowledge(row).iter().any(|hub| self.has_hub_missed_deadline(index, row, hub))
     }
 
     /// Whether `hub` missed the deadline. A hub that has left or is blocked cannot acknowledge, so it is never late.
     fn has_hub_missed_deadline(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> bool {
-        row.is_past_deadline(self.now())
+        row.is_open_past_deadline(self.now())
             && index.find_acknowledgement(row, hub).is_none()
             && (*hub == self.hub.id() || self.hub.membership().may_receive(hub))
     }
@@ -165,7 +165,7 @@ impl AlertService {
         let index = self.index.lock();
 
         let mut receipts = Vec::new();
-        for hub in &self.list_acknowledging_hubs(row) {
+        for hub in &self.list_hubs_expected_to_acknowledge(row) {
             let mut status = self.build_recipient_status(&index, row, hub);
             if status.overdue
                 && let Some(contacts) = contacts.get(hub)
@@ -182,7 +182,7 @@ impl AlertService {
     fn build_recipient_status(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> AlertRecipientStatus {
         let overdue = self.has_hub_missed_deadline(index, row, hub);
         AlertRecipientStatus {
-            hub: self.hub_name(hub),
+            hub: self.look_up_hub_name(hub),
             received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.find_receipt_time(row, hub) },
             acknowledged: index.find_acknowledgement(row, hub).map(|message| message.at),
             overdue,
@@ -203,7 +203,7 @@ pub(crate) fn find_current_grant(
 }
 
 /// Whether the reader belongs to the hub's own organisation. Constituents must not see messages and receipts between hubs.
-pub(crate) fn is_staff(reader: &Reader<'_>) -> bool {
+pub(crate) fn is_in_own_organisation(reader: &Reader<'_>) -> bool {
     reader.principal().client.kind.is_own()
 }
 

@@ -16,7 +16,7 @@ use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
 
 use crate::author::AlertAuthor;
-use crate::compose::split_comma_lists;
+use crate::compose::parse_comma_lists;
 use crate::error::not_sent_error;
 use crate::service::AlertService;
 use crate::views::AlertSendResult;
@@ -28,19 +28,19 @@ pub(crate) struct AlertRelease {
 }
 
 /// Builds an urgent publish request. Urgent objects also reach hubs whose low contribution tier would otherwise exclude them.
-pub(crate) fn urgent_parameters(media_type: &str, addressing: Addressing) -> PublishParameters {
+pub(crate) fn build_urgent_parameters(media_type: &str, addressing: Addressing) -> PublishParameters {
     let media_type = Some(media_type.to_owned());
     PublishParameters { addressing, urgent: true, media_type, ..PublishParameters::default() }
 }
 
-pub(crate) fn address_only_to(to: impl IntoIterator<Item = HubId>) -> Addressing {
+pub(crate) fn build_exclusive_addressing(to: impl IntoIterator<Item = HubId>) -> Addressing {
     Addressing { to: to.into_iter().collect(), only: true, ..Addressing::default() }
 }
 
 impl AlertService {
     /// Resolves hub and group names. If any are given, they are the only recipients.
     pub(crate) fn resolve_recipients(&self, to: &[String], groups: &[String], faults: &mut FieldErrors) -> Addressing {
-        let joined = |list: &[String]| Some(split_comma_lists(list, str::to_owned).join(","));
+        let joined = |list: &[String]| Some(parse_comma_lists(list, str::to_owned).join(","));
         let mut resolve = |field, query| {
             let order = self.publisher.resolve_parameters(&query).map_err(|error| faults.add(field, error.message));
             order.map(|order| order.addressing).unwrap_or_default()
@@ -78,7 +78,7 @@ impl AlertService {
         if !release.planned.plan.releases_nothing() {
             return Ok(());
         }
-        let reasons = self.describe_withheld(release);
+        let reasons = self.describe_withheld_parts(release);
         Err(not_sent_error(if reasons.is_empty() {
             "policy allows no other hub to receive it".to_owned()
         } else {
@@ -94,9 +94,9 @@ impl AlertService {
     ) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
-        let recipients = self.sorted_hub_names(release.recipients());
+        let recipients = self.list_sorted_hub_names(release.recipients());
         let queued = self.publisher.find_disconnected_recipients(&release.planned);
-        let warnings = self.describe_withheld(&release);
+        let warnings = self.describe_withheld_parts(&release);
 
         let AlertRelease { mut planned, parameters } = release;
         planned.store_unreleased = true;
@@ -111,7 +111,7 @@ impl AlertService {
     }
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
-    pub(crate) fn describe_withheld(&self, release: &AlertRelease) -> Vec<String> {
+    pub(crate) fn describe_withheld_parts(&self, release: &AlertRelease) -> Vec<String> {
         let mut sentences = Vec::new();
         for ((part, reason), mut countries) in self.group_countries_by_cause(release) {
             countries.sort();

@@ -29,7 +29,7 @@ use crate::author::AlertAuthor;
 use crate::cases::CaseFilter;
 use crate::control;
 use crate::error::{AlertError, no_alert_error, no_case_error, no_object_error};
-use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, form_from_json};
+use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, parse_json_form};
 use crate::service::{AlertService, FORMATS};
 use crate::views::AlertFilter;
 
@@ -40,22 +40,22 @@ type FilterQuery = Result<Query<AlertFilter>, QueryRejection>;
 impl AlertService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe_api() -> OpenApi {
-        router().into_openapi()
+        build_router().into_openapi()
     }
 }
 
 impl HubFeature for AlertService {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        router().with_state(self)
+        build_router().with_state(self)
     }
 
     /// Accounts may not withdraw alerts: a withdrawal goes further than an all-clear, so it is left to operators.
     fn may_withdraw(&self, _: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        Ok(self.publisher.known_versions(object)?.iter().all(|known| !FORMATS.contains(&known.media_type())))
+        Ok(self.publisher.list_known_versions(object)?.iter().all(|known| !FORMATS.contains(&known.media_type())))
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
+        control::build_router(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
@@ -63,7 +63,7 @@ impl HubFeature for AlertService {
     }
 }
 
-fn router() -> OpenApiRouter<Arc<AlertService>> {
+fn build_router() -> OpenApiRouter<Arc<AlertService>> {
     OpenApiRouter::new()
         .routes(routes!(list_alerts, send_alert))
         .routes(routes!(show_alert))
@@ -89,7 +89,7 @@ fn router() -> OpenApiRouter<Arc<AlertService>> {
 )]
 async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery) -> Reply {
     let filter = extract_filter(query)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
 }
 
 /// Sends an alert or a sensor report.
@@ -100,7 +100,7 @@ async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery)
 )]
 async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply {
     let author = AlertAuthor::from_account(&caller);
-    handle_form(body, |form: AlertForm| alerts.send(&author, form)).await
+    serve_form_submission(body, |form: AlertForm| alerts.send(&author, form)).await
 }
 
 /// One alert with its receipts, early warnings and messages.
@@ -109,7 +109,7 @@ async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply
 )]
 async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(no_alert_error)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(no_alert_error)).await
 }
 
 /// Updates an alert that this hub sent. Updating another account's alert requires the alert role.
@@ -120,7 +120,7 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = parse_uuid(&id)?;
     let author = AlertAuthor::from_account(&caller);
-    handle_form(body, |form: UpdateForm| alerts.update(&author, id, form)).await
+    serve_form_submission(body, |form: UpdateForm| alerts.send_update(&author, id, form)).await
 }
 
 /// Gives the all-clear for an alert that this hub sent. Requires the alert role.
@@ -131,7 +131,7 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = parse_uuid(&id)?;
     let author = AlertAuthor::from_account(&caller);
-    handle_form(body, |form: ClearForm| alerts.send_all_clear(&author, id, form.note)).await
+    serve_form_submission(body, |form: ClearForm| alerts.send_all_clear(&author, id, form.note)).await
 }
 
 /// Acknowledges another hub's alert. Requires the alert role.
@@ -141,7 +141,7 @@ async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<Stri
 )]
 async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
-    to_response(started, alerts.acknowledge(&AlertAuthor::from_account(&caller), parse_uuid(&id)?).await).await
+    respond_with_padded_error_latency(started, alerts.acknowledge(&AlertAuthor::from_account(&caller), parse_uuid(&id)?).await).await
 }
 
 /// The early warning that would be sent for an alert.
@@ -152,7 +152,7 @@ async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Pat
 async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
     let form = EarlyWarningForm::default();
-    to_response(
+    respond_with_padded_error_latency(
         started,
         alerts.prepare_early_warning(&AlertAuthor::from_account(&caller), parse_uuid(&id)?, form).await,
     )
@@ -167,7 +167,7 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
     let id = parse_uuid(&id)?;
     let author = AlertAuthor::from_account(&caller);
-    handle_form(body, |form: EarlyWarningForm| alerts.send_early_warning(&author, id, form)).await
+    serve_form_submission(body, |form: EarlyWarningForm| alerts.send_early_warning(&author, id, form)).await
 }
 
 /// Requests, answers and false-positive reports, newest first.
@@ -181,7 +181,7 @@ async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Pa
 )]
 async fn list_messages(State(alerts): Service, caller: Caller, query: FilterQuery) -> Reply {
     let filter = extract_filter(query)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.list_messages(reader, &filter)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.list_messages(reader, &filter)).await
 }
 
 /// Sends a request, an answer or a false-positive report.
@@ -190,7 +190,7 @@ async fn list_messages(State(alerts): Service, caller: Caller, query: FilterQuer
 )]
 async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Reply {
     let author = AlertAuthor::from_account(&caller);
-    handle_form(body, |form: MessageForm| alerts.send_message(&author, form)).await
+    serve_form_submission(body, |form: MessageForm| alerts.send_message(&author, form)).await
 }
 
 /// The messages about an object or request, oldest first.
@@ -199,7 +199,7 @@ async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Rep
 )]
 async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.read_thread(reader, &id)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_thread(reader, &id)).await
 }
 
 /// Lists joint cases, the most recently changed first. The titles of TLP:RED cases are omitted.
@@ -212,7 +212,7 @@ async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<Stri
 )]
 async fn list_cases(State(alerts): Service, caller: Caller, query: Result<Query<CaseFilter>, QueryRejection>) -> Reply {
     let filter = extract_filter(query)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.list_cases(reader, &filter)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.list_cases(reader, &filter)).await
 }
 
 /// One joint case with its objects, notes, requests and answers, oldest first.
@@ -221,7 +221,7 @@ async fn list_cases(State(alerts): Service, caller: Caller, query: Result<Query<
 )]
 async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error)).await
 }
 
 /// The notes on an object, oldest first.
@@ -230,10 +230,10 @@ async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String
 )]
 async fn list_notes(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    handle_read(alerts, caller, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
 }
 
-async fn handle_read<T: Serialize + Send + 'static>(
+async fn serve_read_as_json<T: Serialize + Send + 'static>(
     alerts: Arc<AlertService>,
     caller: Caller,
     work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
@@ -245,21 +245,21 @@ async fn handle_read<T: Serialize + Send + 'static>(
     Ok(Json(search_with_padded_latency(found).await?).into_response())
 }
 
-async fn handle_form<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply
+async fn serve_form_submission<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply
 where
     F: DeserializeOwned + Default,
     T: Serialize,
     W: Future<Output = Result<T, AlertError>>,
 {
-    let form = form_from_json(&read_body(body, FORM_BYTES_MAX).await?);
+    let form = parse_json_form(&read_body(body, FORM_BYTES_MAX).await?);
     let started = Instant::now();
     match form {
-        Ok(form) => to_response(started, work(form).await).await,
-        Err(faults) => to_response::<T>(started, Err(faults.into())).await,
+        Ok(form) => respond_with_padded_error_latency(started, work(form).await).await,
+        Err(faults) => respond_with_padded_error_latency::<T>(started, Err(faults.into())).await,
     }
 }
 
-async fn to_response<T: Serialize>(started: Instant, result: Result<T, AlertError>) -> Reply {
+async fn respond_with_padded_error_latency<T: Serialize>(started: Instant, result: Result<T, AlertError>) -> Reply {
     let error = match result {
         Ok(done) => return Ok(Json(done).into_response()),
         Err(error) => error,

@@ -13,7 +13,7 @@ use crate::compose::AlertFormParser;
 use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
 use crate::error::{AlertError, no_alert_error, not_sent_error};
 use crate::forms::{AlertForm, UpdateForm};
-use crate::release::{AlertRelease, urgent_parameters};
+use crate::release::{AlertRelease, build_urgent_parameters};
 use crate::service::AlertService;
 use crate::views::{AlertEntry, AlertSendResult};
 
@@ -26,7 +26,7 @@ impl AlertService {
     }
 
     /// Sends the next version of an alert from this hub, to the same recipients.
-    pub async fn update(
+    pub async fn send_update(
         self: &Arc<Self>,
         author: &AlertAuthor,
         id: ObjectUuid,
@@ -35,7 +35,7 @@ impl AlertService {
         author.check_may_send()?;
         let author = author.clone();
         let next = move |parser: &mut AlertFormParser, before: Alert| {
-            let alert = parser.apply_update(before.clone(), &form);
+            let alert = parser.build_updated_alert(before.clone(), &form);
             if alert.note.is_empty() && alert == (Alert { version: alert.version, note: String::new(), ..before }) {
                 parser.faults.add("note", "is required if nothing else changes");
             }
@@ -56,7 +56,7 @@ impl AlertService {
         let author = author.clone();
         let form = UpdateForm { note, ..UpdateForm::default() };
         let next =
-            move |parser: &mut AlertFormParser, before| Alert { cleared: true, ..parser.apply_update(before, &form) };
+            move |parser: &mut AlertFormParser, before| Alert { cleared: true, ..parser.build_updated_alert(before, &form) };
         self.run_blocking_with_service(move |alerts| alerts.send_next_version(&author, &id, next)).await
     }
 
@@ -73,22 +73,22 @@ impl AlertService {
         // An id that the caller chose makes the request safe to repeat.
         let _writing = chosen.is_some().then(|| self.writing.lock());
         if let Some(id) = chosen
-            && !self.publisher.known_versions(&id).map_err(ServiceError::from)?.is_empty()
+            && !self.publisher.list_known_versions(&id).map_err(ServiceError::from)?.is_empty()
         {
-            return self.report_earlier_send(author, &id);
+            return self.rebuild_earlier_send_result(author, &id);
         }
 
-        let release = self.plan_release(&alert, None, urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        let release = self.plan_release(&alert, None, build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
         self.check_has_recipients(&release)?;
         Ok(self.release_and_record_owner(author, release)?)
     }
 
-    fn report_earlier_send(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
+    fn rebuild_earlier_send_result(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
         let taken = || FieldErrors::of("id", "belongs to another object");
-        let row = self.find_row(id)?.filter(|row| row.own).ok_or_else(taken)?;
+        let row = self.find_current_alert_row(id)?.filter(|row| row.own).ok_or_else(taken)?;
         let entry = self.build_entry(&self.reader(author), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
-        let recipients = self.sorted_hub_names(&row.recipients);
+        let recipients = self.list_sorted_hub_names(&row.recipients);
         let queued = self.publisher.find_unacknowledged_recipients(id).map_err(ServiceError::from)?;
         Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, queued, warnings })
     }
@@ -117,16 +117,16 @@ impl AlertService {
 
         // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
         if entry.early_warning {
-            self.check_warning_may_go_out(&alert, floor.as_ref())?;
+            self.check_may_send_warning(&alert, floor.as_ref())?;
         }
 
         // Ask policy what may go to the earlier recipients that are still members, restricted at least by `floor`.
         let addressing = self.load_remaining_recipients(id)?;
-        let release = self.plan_release(&alert, floor.as_ref(), urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        let release = self.plan_release(&alert, floor.as_ref(), build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
 
         // That step also detects victims and personal data, which an early warning must not contain.
         if entry.early_warning {
-            check_identifies_nobody(&release)?;
+            check_no_identifying_fields(&release)?;
         }
         Ok(self.publish_release(author, release)?)
     }
@@ -155,7 +155,7 @@ impl AlertService {
     }
 
     /// Fails if the publisher is not ready, or if the early warning would need approval.
-    fn check_warning_may_go_out(&self, warning: &Alert, floor: Option<&Marking>) -> Result<(), AlertError> {
+    fn check_may_send_warning(&self, warning: &Alert, floor: Option<&Marking>) -> Result<(), AlertError> {
         self.publisher.check_ready().map_err(not_sent_error)?;
         if self.needs_second_approval(warning, floor)? {
             return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
@@ -173,7 +173,7 @@ impl AlertService {
 }
 
 /// Refuses an early warning with a field that may identify somebody.
-fn check_identifies_nobody(release: &AlertRelease) -> Result<(), FieldErrors> {
+fn check_no_identifying_fields(release: &AlertRelease) -> Result<(), FieldErrors> {
     match find_identifying_fields(release).first() {
         Some(field) => {
             Err(FieldErrors::of(field, "may identify a victim or a person, which an early warning must not"))

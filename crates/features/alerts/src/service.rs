@@ -101,16 +101,16 @@ impl AlertService {
     }
 
     /// Whether this hub is the object's author.
-    pub(crate) fn is_own(&self, opened: &AuthorisedView) -> bool {
+    pub(crate) fn is_authored_here(&self, opened: &AuthorisedView) -> bool {
         self.is_published_here(opened.handle()) && !is_from_transfer(opened)
     }
 
-    pub(crate) fn hub_name(&self, hub: &HubId) -> HubName {
+    pub(crate) fn look_up_hub_name(&self, hub: &HubId) -> HubName {
         HubName::from_roster(&self.hub, hub)
     }
 
-    pub(crate) fn sorted_hub_names<'h>(&self, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<HubName> {
-        let mut names: Vec<HubName> = hubs.into_iter().map(|hub| self.hub_name(hub)).collect();
+    pub(crate) fn list_sorted_hub_names<'h>(&self, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<HubName> {
+        let mut names: Vec<HubName> = hubs.into_iter().map(|hub| self.look_up_hub_name(hub)).collect();
         names.sort();
         names
     }
@@ -118,12 +118,12 @@ impl AlertService {
     /// Brings the in-memory index of alerts and messages up to date, and returns it locked.
     ///
     /// The index remembers its position in the store's feed of changes, and the policy rules that it was built under.
-    pub(crate) fn refresh_index(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
+    pub(crate) fn lock_and_refresh_index(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
         let mut index = self.index.lock();
 
         // All accounts share the index, so read as the service itself, with this hub's own alerts unredacted.
         let reader = self.reader(&AlertAuthor::service()).unredacted_if_author(true);
-        let rules = self.publisher.release_rule_fingerprints();
+        let rules = self.publisher.collect_release_rule_fingerprints();
 
         let cursor = self.rebuild_index_if_outdated(&reader, &mut index, &rules)?;
 
@@ -149,17 +149,17 @@ impl AlertService {
         let Some((cursor, indexed_rules)) = index.position.clone() else {
             // Take the cursor first, so that the feed covers whatever is stored during the scan.
             let cursor = self.access.encode_cursor(self.access.feed_head()?)?;
-            self.scan_catalog(reader, index)?;
+            self.index_missing_versions(reader, index)?;
             return Ok(cursor);
         };
 
         if indexed_rules != rules {
-            self.scan_catalog(reader, index)?;
+            self.index_missing_versions(reader, index)?;
         }
         Ok(cursor)
     }
 
-    fn scan_catalog(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {
+    fn index_missing_versions(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {
         for format in FORMATS {
             for handle in reader.scan_candidates(&Query { format: Some(format.to_owned()), ..Query::default() }) {
                 let handle = handle?;
@@ -195,7 +195,7 @@ impl AlertService {
     /// Builds the index row of an alert.
     fn build_alert_row(&self, opened: &AuthorisedView, alert: &Alert) -> Result<AlertRow, ServiceError> {
         let handle = opened.handle().clone();
-        let own = self.is_own(opened);
+        let own = self.is_authored_here(opened);
         let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
         Ok(AlertRow {
             wants_receipt: !self.is_published_here(&handle) && !alert.cleared && !is_routine,
@@ -215,7 +215,7 @@ impl AlertService {
     /// Builds the index row of a message.
     fn build_message_row(&self, opened: &AuthorisedView, message: &Message) -> MessageRow {
         let handle = opened.handle().clone();
-        let own = self.is_own(opened);
+        let own = self.is_authored_here(opened);
         MessageRow {
             // The sender states this time, so it is capped at the time of arrival.
             at: message.at.min(handle.stored.0),

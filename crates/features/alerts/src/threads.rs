@@ -11,7 +11,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::index::MessageRow;
-use crate::read::{find_current_grant, is_staff};
+use crate::read::{find_current_grant, is_in_own_organisation};
 use crate::service::AlertService;
 use crate::views::{AlertFilter, LIMIT_MAX, MessageEntry};
 
@@ -21,12 +21,12 @@ const THREAD_MAX: usize = 1_000;
 impl AlertService {
     /// Lists requests, answers and false-positive reports, newest first. Empty outside the hub's own organisation.
     pub fn list_messages(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<MessageEntry>, ServiceError> {
-        let index = self.refresh_index()?;
+        let index = self.lock_and_refresh_index()?;
         let is_open = |row: &MessageRow| {
             let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && row.own;
             row.kind == MessageKind::Request
                 && !self.is_published_here(&row.handle)
-                && !index.messages_about(&row.handle.object.uuid).any(is_own_answer)
+                && !index.iter_messages_about(&row.handle.object.uuid).any(is_own_answer)
         };
         let fits = |row: &&Arc<MessageRow>| {
             !row.is_receipt_or_acknowledgement()
@@ -41,7 +41,7 @@ impl AlertService {
     /// Returns the messages about an object and their answers, oldest first. If `about` is itself a message, it is included.
     /// Reading TLP:RED is logged.
     pub fn read_thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
-        let rows = self.refresh_index()?.collect_thread(about);
+        let rows = self.lock_and_refresh_index()?.collect_thread(about);
         let mut entries = self.read_newest_messages(reader, rows, THREAD_MAX, Tlp::Red)?;
         entries.reverse();
         remove_duplicate_answers(&mut entries);
@@ -57,7 +57,7 @@ impl AlertService {
         content_ceiling: Tlp,
     ) -> Result<Vec<MessageEntry>, ServiceError> {
         // Constituents must not see messages between hubs.
-        if !is_staff(reader) {
+        if !is_in_own_organisation(reader) {
             return Ok(Vec::new());
         }
 
@@ -86,7 +86,7 @@ impl AlertService {
         Ok(Some(MessageEntry {
             id: row.handle.object.uuid.hyphenated(),
             kind: row.kind,
-            from: self.sender_name(&row.handle, &grant),
+            from: self.find_visible_sender_name(&row.handle, &grant),
             own: row.own,
             tlp: row.tlp,
             stored: row.handle.stored.0,

@@ -33,13 +33,13 @@ pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
 /// `POST` with a [`LookupRequest`] wrapped in [`AccountScopedRequest`].
 pub const VALUES_ROUTE: &str = "/v1/search/values";
 
-pub(crate) fn routes(context: GatewayContext) -> Router {
+pub(crate) fn build_router(context: GatewayContext) -> Router {
     Router::new()
         .route(OBJECTS_ROUTE, post(handle_search))
         .route(VALUES_ROUTE, post(handle_lookup))
-        .route(RELATED_ROUTE, post(handle_related))
-        .route(PROFILE_ROUTE, post(handle_profile))
-        .route(LAYER_ROUTE, post(handle_layer))
+        .route(RELATED_ROUTE, post(serve_related_objects))
+        .route(PROFILE_ROUTE, post(serve_subject_profile))
+        .route(LAYER_ROUTE, post(serve_navigator_layer))
         .with_state(context)
 }
 
@@ -62,7 +62,7 @@ async fn handle_lookup(State(context): State<GatewayContext>, body: Body) -> Api
     Ok(Json(table.await?))
 }
 
-async fn handle_related(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
+async fn serve_related_objects(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
     let AccountScopedRequest::<RelatedRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
         Ok(crate::related::find_related(context, reader, &request.uuid)?)
@@ -71,7 +71,7 @@ async fn handle_related(State(context): State<GatewayContext>, body: Body) -> Ap
     Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").with_hint(hint))?))
 }
 
-async fn handle_profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
+async fn serve_subject_profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
     let AccountScopedRequest::<ProfileRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
         Ok(crate::profile::build_profile(context, reader, &request)?)
@@ -79,7 +79,7 @@ async fn handle_profile(State(context): State<GatewayContext>, body: Body) -> Ap
     Ok(Json(found.await?))
 }
 
-async fn handle_layer(State(context): State<GatewayContext>, body: Body) -> ApiResult<serde_json::Value> {
+async fn serve_navigator_layer(State(context): State<GatewayContext>, body: Body) -> ApiResult<serde_json::Value> {
     let AccountScopedRequest::<LayerRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let target = select_output_target(Some(ResultExportFormat::Json));
     let found = read_as_account(&context, account.as_deref(), target, move |context, reader| {

@@ -34,6 +34,6 @@ pub fn format_csv_row<const N: usize>(cells: [&str; N]) -> String {
 }
 
 /// Returns `reader` with access to TLP:RED, unless the result is exported.
-pub(crate) fn with_red_unless_exported<'a>(reader: &Reader<'a>, export: Option<ResultExportFormat>) -> Reader<'a> {
+pub(crate) fn allow_red_unless_exported<'a>(reader: &Reader<'a>, export: Option<ResultExportFormat>) -> Reader<'a> {
     if export.is_some() { reader.clone() } else { reader.with_red() }
 }

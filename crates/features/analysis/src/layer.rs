@@ -46,7 +46,7 @@ pub fn build_layer(
         _ => return Err(QueryError::unexpected_value("topic", &request.topic, "an actor, malware or campaign").into()),
     };
     let domain = select_domain(entity, request)?;
-    let techniques = entity.techniques().filter(|technique| technique.domain == domain);
+    let techniques = entity.iter_distinct_techniques().filter(|technique| technique.domain == domain);
     let entries = Vec::from_iter(techniques.map(|technique| build_layer_entry(entity, technique)));
     Ok(build_layer_document(&subject, domain, &entries))
 }
@@ -73,7 +73,7 @@ fn build_layer_document(subject: &SubjectProfile, domain: &str, entries: &[Value
 /// Selects the part of ATT&CK for a layer: the requested one, or else the one in which the entity has the most techniques.
 fn select_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -> Result<&'e str, QueryError> {
     let mut counts = BTreeMap::<&str, usize>::new();
-    for technique in entity.techniques() {
+    for technique in entity.iter_distinct_techniques() {
         *counts.entry(&technique.domain).or_default() += 1;
     }
 

@@ -29,4 +29,4 @@ mod tests;
 pub use error::{AnalysisError, QueryError};
 pub use mention::Mention;
 pub use routes::AnalysisGateway;
-pub use row::{MESSAGE_TITLE, ObjectRow, ObservedPeriod, origin_country};
+pub use row::{MESSAGE_TITLE, ObjectRow, ObservedPeriod, find_visible_origin_country};

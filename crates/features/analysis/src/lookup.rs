@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError, quote_input};
 use crate::export::{ResultExportFormat, format_csv_row};
-use crate::row::origin_country;
+use crate::row::find_visible_origin_country;
 
 /// Maximum number of values in one list.
 pub const VALUES_MAX: usize = 10_000;
@@ -89,12 +89,12 @@ pub fn look_up_values(
     reader: &Reader<'_>,
     request: &LookupRequest,
 ) -> Result<LookupTable, AnalysisError> {
-    let values = request.distinct_values()?;
+    let values = request.collect_and_validate_values()?;
     let reader = reader.for_unmarked_output();
     let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| parse_value_terms(value)).unzip();
     let matches = find_reports(context, &reader, &terms)?;
 
-    let guard = context.publisher.benign().current_guard();
+    let guard = context.publisher.benign().get_or_rebuild_guard();
     let mut rows = Vec::with_capacity(values.len());
     for (((value, kind), terms), reports) in values.into_iter().zip(kinds).zip(terms).zip(matches) {
         let row = summarise_reports(&reader, value, kind, &terms, reports)?;
@@ -131,8 +131,8 @@ fn summarise_reports(
     // each end of the order of arrival.
     let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
     if more {
-        times.extend(find_first_report_time(reader, terms, ScanDirection::OldestFirst)?);
-        times.extend(find_first_report_time(reader, terms, ScanDirection::NewestFirst)?);
+        times.extend(find_first_match_report_time(reader, terms, ScanDirection::OldestFirst)?);
+        times.extend(find_first_match_report_time(reader, terms, ScanDirection::NewestFirst)?);
     }
 
     Ok(LookupRow {
@@ -162,12 +162,12 @@ fn find_reports(
     reader.find_with_matcher(terms, limit_per_value, |object, matcher| {
         // Auxiliary objects, such as messages and sightings, are not reports. Answers to requests are the exception.
         let handle = object.handle();
-        if handle.is_auxiliary() && !reader.is_answer(&object) {
+        if handle.is_auxiliary() && !reader.is_searchable_answer(&object) {
             return Ok(Vec::new());
         }
 
         // One object can report several of the values. Each is identified by its position in `terms`.
-        let value_indices = reader.find_matching_values(&object, matcher, terms.len());
+        let value_indices = reader.find_matching_value_indexes(&object, matcher, terms.len());
         if value_indices.is_empty() {
             return Ok(Vec::new());
         }
@@ -175,9 +175,9 @@ fn find_reports(
         // Say who reported them and when, as far as this reader may know.
         let grant = object.grant();
         let report = ValueReport {
-            imported_from: reader.import_origin_label(handle, grant)?,
+            imported_from: reader.describe_import_origin(handle, grant)?,
             reported_at: reader.load_times(handle, grant)?.reported,
-            country: origin_country(context, handle, grant),
+            country: find_visible_origin_country(context, handle, grant),
         };
         Ok(value_indices.into_iter().map(|index| (index, report.clone())).collect())
     })
@@ -206,7 +206,7 @@ pub fn parse_value_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
 }
 
 impl LookupRequest {
-    fn distinct_values(&self) -> Result<Vec<String>, QueryError> {
+    fn collect_and_validate_values(&self) -> Result<Vec<String>, QueryError> {
         let field = if self.text.is_empty() { "values" } else { "text" };
         if self.text.len() + self.values.iter().map(String::len).sum::<usize>() > LIST_BYTES_MAX {
             return Err(QueryError::new(field, format!("it has more than {} MiB; split it", LIST_BYTES_MAX >> 20)));
@@ -275,7 +275,7 @@ fn take_distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<Stri
 }
 
 /// Returns when the matching object that arrived first or last was reported, depending on `direction`.
-fn find_first_report_time(
+fn find_first_match_report_time(
     reader: &Reader<'_>,
     terms: &[SearchTerm],
     direction: ScanDirection,
@@ -310,8 +310,8 @@ mod tests {
             values: (0..count).map(|n| format!("host{n}.example")).collect(),
             ..LookupRequest::default()
         };
-        assert_eq!(list(VALUES_MAX).distinct_values().unwrap().len(), VALUES_MAX);
-        assert!(list(VALUES_MAX + 2).distinct_values().unwrap_err().reason.ends_with("`host10000.example`"));
-        assert!(list(0).distinct_values().unwrap_err().reason.contains("no value"));
+        assert_eq!(list(VALUES_MAX).collect_and_validate_values().unwrap().len(), VALUES_MAX);
+        assert!(list(VALUES_MAX + 2).collect_and_validate_values().unwrap_err().reason.ends_with("`host10000.example`"));
+        assert!(list(0).collect_and_validate_values().unwrap_err().reason.contains("no value"));
     }
 }

@@ -100,22 +100,22 @@ pub fn find_related_to_view(
         subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare_shared_names(other, shared)
     };
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
-        reader.find_related_with_names(opened, &context.publisher.benign().current_guard(), resolve, compare)?;
+        reader.find_related_with_names(opened, &context.publisher.benign().get_or_rebuild_guard(), resolve, compare)?;
 
-    let related = describe_hits(context, reader, &hits, subjects.get())?;
+    let related = build_related_objects(context, reader, &hits, subjects.get())?;
     let coverage = RelatedCoverage { terms: features, looked_up, common, cut: is_cut, indexing: is_indexing };
     let object = row.with_origin(reader, opened.handle(), opened.grant())?;
     Ok(RelatedObjects { object, related, total, coverage })
 }
 
 /// Builds a result for each hit that is readable without TLP:RED.
-fn describe_hits(
+fn build_related_objects(
     context: &GatewayContext,
     reader: &Reader<'_>,
     hits: &[CorrelationHit],
     subjects: Option<&ReportSubjects<'_>>,
 ) -> Result<Vec<RelatedObject>, StoreError> {
-    let reader_without_red = reader.with_all_formats().for_related_objects();
+    let reader_without_red = reader.with_all_formats().without_red_or_authorship();
     let mut related = Vec::new();
     for hit in hits {
         let Some(row) = ObjectRow::from_listed(context, &reader_without_red, &hit.object)? else { continue };
@@ -126,7 +126,7 @@ fn describe_hits(
 }
 
 /// Describes a feature that occurs in `objects` objects. A plain tag does not say what kind of thing it names.
-fn describe_feature(feature: &ObjectFeature, objects: usize, subjects: Option<&ReportSubjects<'_>>) -> Mention {
+fn build_feature_mention(feature: &ObjectFeature, objects: usize, subjects: Option<&ReportSubjects<'_>>) -> Mention {
     let kind = match (feature, subjects) {
         (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_only_tagged(topic) => TAG_KIND,
         _ => feature.kind(),
@@ -155,7 +155,7 @@ impl RelatedObject {
         let mut reasons = Vec::new();
         for group in [&values, &names, &techniques] {
             for shared in group.iter().take(REASONS_MAX) {
-                reasons.push(describe_feature(&shared.feature, shared.objects, subjects));
+                reasons.push(build_feature_mention(&shared.feature, shared.objects, subjects));
             }
         }
 
@@ -178,7 +178,7 @@ impl RelatedObject {
     }
 
     /// The reasons that relate the objects: all but the techniques.
-    pub(crate) fn iter_significant_reasons(&self) -> impl Iterator<Item = &Mention> {
+    pub(crate) fn iter_non_technique_reasons(&self) -> impl Iterator<Item = &Mention> {
         self.reasons.iter().filter(|reason| reason.kind != TopicKind::Technique.name())
     }
 }

@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, select_output_target, with_red_unless_exported};
+use crate::export::{ResultExportFormat, select_output_target, allow_red_unless_exported};
 use crate::layer::{LayerRequest, build_layer};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
@@ -43,13 +43,13 @@ impl AnalysisGateway {
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe_api() -> OpenApi {
-        routes().into_openapi()
+        build_router().into_openapi()
     }
 }
 
 impl HubFeature for AnalysisGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        routes().with_state(self.context.clone())
+        build_router().with_state(self.context.clone())
     }
 
     fn pages(self: Arc<Self>) -> Router {
@@ -69,18 +69,18 @@ impl HubFeature for AnalysisGateway {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self.context.clone())
+        control::build_router(self.context.clone())
     }
 }
 
-fn routes() -> OpenApiRouter<GatewayContext> {
+fn build_router() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new()
         .routes(routes!(search_objects))
         .routes(routes!(look_up_value_list))
         .routes(routes!(show_subject_profile))
         .routes(routes!(export_navigator_layer))
         .routes(routes!(list_related_objects))
-        .merge(crate::saved::routes::routes())
+        .merge(crate::saved::routes::build_router())
 }
 
 /// Finds objects of every format by words, values, topics and filters.
@@ -98,8 +98,8 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 async fn search_objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let export = request.export;
-    let page = run_query(context, caller, select_output_target(export), request, |context, reader, request| {
-        search(context, &with_red_unless_exported(reader, request.export), request)
+    let page = run_query_with_padded_latency(context, caller, select_output_target(export), request, |context, reader, request| {
+        search(context, &allow_red_unless_exported(reader, request.export), request)
     })
     .await?;
     let mut response = build_response(&page, export, SearchPage::to_csv);
@@ -124,8 +124,8 @@ async fn look_up_value_list(State(context): Context, caller: Caller, body: Body)
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let export = request.export;
-    let table = run_query(context, caller, select_output_target(export), request, |context, reader, request| {
-        look_up_values(context, &with_red_unless_exported(reader, request.export), request)
+    let table = run_query_with_padded_latency(context, caller, select_output_target(export), request, |context, reader, request| {
+        look_up_values(context, &allow_red_unless_exported(reader, request.export), request)
     })
     .await?;
     Ok(build_response(&table, export, LookupTable::to_csv))
@@ -143,7 +143,7 @@ async fn look_up_value_list(State(context): Context, caller: Caller, body: Body)
 )]
 async fn show_subject_profile(State(context): Context, caller: Caller, body: Body) -> Reply<SubjectProfile> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_query(context, caller, OutputTarget::INTERACTIVE, request, build_profile).await?))
+    Ok(Json(run_query_with_padded_latency(context, caller, OutputTarget::INTERACTIVE, request, build_profile).await?))
 }
 
 /// Exports the techniques of an actor, malware or campaign as a layer of the ATT&CK Navigator.
@@ -159,7 +159,7 @@ async fn show_subject_profile(State(context): Context, caller: Caller, body: Bod
 async fn export_navigator_layer(State(context): Context, caller: Caller, body: Body) -> Reply<serde_json::Value> {
     let request: LayerRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(
-        run_query(context, caller, select_output_target(Some(ResultExportFormat::Json)), request, build_layer).await?,
+        run_query_with_padded_latency(context, caller, select_output_target(Some(ResultExportFormat::Json)), request, build_layer).await?,
     ))
 }
 
@@ -189,7 +189,7 @@ async fn list_related_objects(
 }
 
 /// Runs a query as the caller. Pads the response time, which would otherwise reveal that hidden objects matched.
-async fn run_query<R: Send + 'static, T: Send + 'static>(
+async fn run_query_with_padded_latency<R: Send + 'static, T: Send + 'static>(
     context: GatewayContext,
     caller: Caller,
     target: OutputTarget,

@@ -2,7 +2,7 @@
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, ObjectTimes, ReadGrant, Reader, VisibleObject};
-use cresset_hub::catalog::{creator_organisation_name, title};
+use cresset_hub::catalog::{creator_organisation_name, extract_short_title};
 use cresset_hub::text::{UNDATED, format_day_range, format_utc_day};
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, tlp_label};
 use cresset_interop::fields::{is_converter_tag, labels};
@@ -76,7 +76,7 @@ struct ObjectRowHeading {
 }
 
 /// The country of the hub that published an object, unless policy withholds it.
-pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant) -> Option<Country> {
+pub fn find_visible_origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant) -> Option<Country> {
     if grant.is_anonymous() {
         return None;
     }
@@ -122,7 +122,7 @@ impl ObjectRow {
         handle: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<Self, StoreError> {
-        Ok(Self { imported_from: reader.import_origin_label(handle, grant)?, ..self })
+        Ok(Self { imported_from: reader.describe_import_origin(handle, grant)?, ..self })
     }
 
     /// The day on which it was reported, with a remark if that is only its arrival.
@@ -146,7 +146,7 @@ impl ObjectRow {
             exercise: grant.shows_exercise(),
             format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
             tlp: grant.strictest_tlp(),
-            country: origin_country(context, handle, grant).map(|country| country.to_string()),
+            country: find_visible_origin_country(context, handle, grant).map(|country| country.to_string()),
             imported_from: None,
             organisation: Some(heading.organisation).filter(|name| !name.is_empty()),
             stored_at: handle.stored.0,
@@ -161,7 +161,7 @@ impl ObjectRow {
 impl ObjectRowHeading {
     /// Reads the heading from the stored summary, without opening the object.
     fn from_summary(reader: &Reader<'_>, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Self, StoreError> {
-        let summary = reader.describe(handle, grant)?;
+        let summary = reader.describe_and_log_red_read(handle, grant)?;
         Ok(Self {
             title: summary.title.unwrap_or_default().to_owned(),
             organisation: summary.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
@@ -175,7 +175,7 @@ impl ObjectRowHeading {
         let units = opened.view().units();
         let tags = select_row_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
         Self {
-            title: title(schema, units),
+            title: extract_short_title(schema, units),
             organisation: creator_organisation_name(schema, units),
             tags,
             times: opened.times(schema),

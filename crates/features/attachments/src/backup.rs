@@ -43,7 +43,7 @@ pub fn register_directory(store: &Store, backups: &Path) -> Result<(), StoreErro
 
 /// Copies this hub's own content from `directory` to `backups`, and deletes destroyed content there. Call this after backing up the
 /// store, so that every manifest in that backup has its content.
-pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<AttachmentBackupStats, StoreError> {
+pub fn back_up_and_prune(store: &Store, directory: &Path, backups: &Path) -> Result<AttachmentBackupStats, StoreError> {
     let _guard = ONE_AT_A_TIME.lock();
     let folder = backups.join(FOLDER);
 
@@ -66,7 +66,7 @@ fn prune_and_count(store: &Store, folder: &Path, stats: &mut AttachmentBackupSta
     for id in list_own_files(folder)? {
         let path = FileStage::Own.path(folder, &id);
         if manifest_status(store, &id)? == ManifestStatus::Destroyed {
-            delete(folder, &id).map_err(io_error_at(&path))?;
+            delete_backup_copy(folder, &id).map_err(io_error_at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
             stats.files += 1;
             stats.bytes += metadata.len();
@@ -84,7 +84,7 @@ pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
 /// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
 pub(crate) fn erase_from_backups(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
     for directory in storage.key_value_store(Dataset::AttachmentBackups).list_names("")? {
-        if let Err(error) = delete(&Path::new(&directory).join(FOLDER), id) {
+        if let Err(error) = delete_backup_copy(&Path::new(&directory).join(FOLDER), id) {
             tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
         }
     }
@@ -120,7 +120,7 @@ fn copy_if_missing(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, Store
     };
 
     // The copy has failed. Remove the partial file, in case the disk is full.
-    let _ = file::remove(&temporary);
+    let _ = file::remove_if_exists(&temporary);
 
     // An attachment that was deleted during the copy is not an error.
     if source.exists() { Err(io_error_at(&target)(error)) } else { Ok(0) }
@@ -128,7 +128,7 @@ fn copy_if_missing(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, Store
 
 /// Links or copies `source` to `temporary`, then durably renames that to `target`.
 fn copy_atomically(source: &Path, temporary: &Path, target: &Path) -> io::Result<()> {
-    file::remove(temporary)?;
+    file::remove_if_exists(temporary)?;
 
     // Hard links fail across file systems, so fall back to copying.
     if fs::hard_link(source, temporary).is_err() {
@@ -140,10 +140,10 @@ fn copy_atomically(source: &Path, temporary: &Path, target: &Path) -> io::Result
     file::sync_parent(target)
 }
 
-fn delete(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
+fn delete_backup_copy(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
     let path = FileStage::Own.path(folder, id);
-    let had_temporary = file::remove(&path.with_extension("new"))?;
-    let had_file = file::remove(&path)?;
+    let had_temporary = file::remove_if_exists(&path.with_extension("new"))?;
+    let had_file = file::remove_if_exists(&path)?;
     if had_temporary || had_file { file::sync_parent(&path) } else { Ok(()) }
 }
 

@@ -36,7 +36,7 @@ impl ChunkLayout {
         self.size
     }
 
-    pub(crate) fn count(self) -> u32 {
+    pub(crate) fn chunk_count(self) -> u32 {
         self.size.div_ceil(CHUNK_BYTES) as u32
     }
 
@@ -60,7 +60,7 @@ impl ChunkLayout {
     }
 
     pub(crate) fn digest_table_len(self) -> usize {
-        self.count() as usize * DIGEST_BYTES
+        self.chunk_count() as usize * DIGEST_BYTES
     }
 }
 
@@ -137,7 +137,7 @@ impl ChunkCipher {
     fn build_aad(&self, position: ChunkPosition) -> Aad<Vec<u8>> {
         Aad::from(match position {
             ChunkPosition::Chunk(number) => {
-                let is_last = number == self.layout.count() - 1;
+                let is_last = number == self.layout.chunk_count() - 1;
                 ATTACHMENT.message(&[&self.id.0, &number.to_be_bytes(), &[u8::from(is_last)]])
             }
             ChunkPosition::Fragment(offset) => ATTACHMENT.message(&[&self.id.0, &offset.to_be_bytes(), &[FRAGMENT]]),

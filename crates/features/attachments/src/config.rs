@@ -37,7 +37,7 @@ impl Default for AttachmentsConfig {
 
 impl AttachmentsConfig {
     /// Returns the content directory for a hub whose data directory is `data_dir`.
-    pub fn directory_in(&self, data_dir: &Path) -> PathBuf {
+    pub fn resolve_directory(&self, data_dir: &Path) -> PathBuf {
         self.directory.clone().unwrap_or_else(|| data_dir.join("attachments"))
     }
 }

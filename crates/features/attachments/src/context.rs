@@ -65,11 +65,11 @@ impl AttachmentContext {
     }
 
     pub(crate) fn is_under_legal_hold(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
-        Ok(self.withdrawals.legal_hold(id)?.is_some())
+        Ok(self.withdrawals.find_legal_hold(id)?.is_some())
     }
 
     pub(crate) fn reserve_file(&self, id: ObjectUuid, kind: FileStage, size: u64) -> Result<FileEntry, ServiceError> {
-        self.directory.reserve((id, kind), layout_for_size(size)?, &|copy| self.is_under_legal_hold(copy))
+        self.directory.make_room_and_create_file((id, kind), layout_for_size(size)?, &|copy| self.is_under_legal_hold(copy))
     }
 
     pub(crate) fn hub_name(&self, hub: &HubId) -> String {

@@ -115,7 +115,7 @@ pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessServ
         .route("/v1/attachments/{id}", get(handle_show))
         .route("/v1/attachments/{id}/fetch", post(handle_fetch))
         .route("/v1/attachments/{id}/content", get(handle_download))
-        .route("/v1/attachments/{id}/drop", post(drop_copy))
+        .route("/v1/attachments/{id}/drop", post(handle_drop_copy))
         .route("/v1/attachment-uploads", post(handle_begin_upload))
         .route("/v1/attachment-uploads/dry-run", post(handle_dry_run))
         .route("/v1/attachment-uploads/approve", post(handle_approve))
@@ -131,7 +131,7 @@ async fn handle_list(State(service): Service, Params(query): Params<AttachmentQu
     let limit = query.limit.unwrap_or(LISTED);
     let about = query.about.as_deref().map(parse_uuid).transpose()?;
     let selection = AttachmentSelection { about, skip, limit: limit.saturating_add(1) };
-    let listed = service.read_as_operator(move |attachments, reader| {
+    let listed = service.run_as_operator(move |attachments, reader| {
         let all = attachments.list(reader, selection)?;
         let next = (all.len() > limit).then(|| skip.saturating_add(limit));
         let attachments = all.into_iter().take(limit).map(|status| attachments.summarise(status)).collect();
@@ -144,7 +144,7 @@ async fn handle_show(State(service): Service, Path(id): Path<String>) -> ApiResu
     let id = parse_uuid(&id)?;
     Ok(Json(
         service
-            .read_as_operator(move |attachments, reader| Ok(attachments.summarise(attachments.status(reader, &id)?)))
+            .run_as_operator(move |attachments, reader| Ok(attachments.summarise(attachments.load_status(reader, &id)?)))
             .await?,
     ))
 }
@@ -153,7 +153,7 @@ async fn handle_fetch(State(service): Service, Path(id): Path<String>) -> ApiRes
     let id = parse_uuid(&id)?;
     Ok(Json(
         service
-            .read_as_operator(move |attachments, reader| {
+            .run_as_operator(move |attachments, reader| {
                 Ok(attachments.summarise(attachments.start_or_resume_fetch(reader, &id)?))
             })
             .await?,
@@ -167,21 +167,21 @@ async fn handle_download(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let id = parse_uuid(&id)?;
-    let download = service.read_as_operator(move |attachments, reader| {
-        AttachmentDownload::open(attachments, reader, &id, &method, &headers)
+    let download = service.run_as_operator(move |attachments, reader| {
+        AttachmentDownload::open_and_log_access(attachments, reader, &id, &method, &headers)
     });
     Ok(download.await?.into_response().await?)
 }
 
-async fn drop_copy(State(service): Service, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
+async fn handle_drop_copy(State(service): Service, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
     let id = parse_uuid(&id)?;
-    let dropped = service.read_as_operator(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
+    let dropped = service.run_as_operator(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
     Ok(Json(DropContentResponse { id: id.hyphenated(), dropped }))
 }
 
 async fn handle_begin_upload(State(service): Service, caller: Caller, body: Body) -> ApiResult<UploadProgress> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
-    Ok(Json(service.attachments.uploads().begin(Uploader::Operator(caller.uid), new).await?.into()))
+    Ok(Json(service.attachments.uploads().begin_or_resume(Uploader::Operator(caller.uid), new).await?.into()))
 }
 
 async fn handle_dry_run(State(service): Service, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
@@ -203,7 +203,7 @@ async fn handle_append(
 
 async fn handle_plan(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<PublishResponse> {
     let id = parse_uuid(&id)?;
-    Ok(Json(service.attachments.uploads().plan(Uploader::Operator(caller.uid), &id).await?))
+    Ok(Json(service.attachments.uploads().plan_release(Uploader::Operator(caller.uid), &id).await?))
 }
 
 /// Approves the plan file in the request body.
@@ -248,7 +248,7 @@ async fn handle_cancel_upload(
 
 impl AttachmentControlState {
     /// Runs `work` as the operator, who may read TLP:RED. Such reads are recorded in the access log.
-    async fn read_as_operator<T: Send + 'static>(
+    async fn run_as_operator<T: Send + 'static>(
         self,
         work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {

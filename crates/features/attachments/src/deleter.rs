@@ -26,9 +26,9 @@ impl GradualDeleter {
     /// Deletes a file, and returns whether it existed. Blocks.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<bool> {
         let opened = File::options().write(true).open(path);
-        let is_removed = file::remove(path)?;
-        if let Some(file) = opened.ok().filter(may_shrink) {
-            self.enqueue(file);
+        let is_removed = file::remove_if_exists(path)?;
+        if let Some(file) = opened.ok().filter(try_lock_for_truncation) {
+            self.schedule_truncation(file);
         }
         Ok(is_removed)
     }
@@ -38,12 +38,12 @@ impl GradualDeleter {
         self.0.lock().drain(..).count() > 0
     }
 
-    fn enqueue(&self, file: File) {
+    fn schedule_truncation(&self, file: File) {
         let mut files = self.0.lock();
         if files.is_empty() {
             let files = self.0.clone();
             let thread = std::thread::Builder::new().name("attachments-rm".to_owned());
-            if thread.spawn(move || shrink_all(files.lock())).is_err() {
+            if thread.spawn(move || truncate_queued_files(files.lock())).is_err() {
                 return;
             }
         }
@@ -55,12 +55,12 @@ impl GradualDeleter {
 
 /// Locks a large file if it is safe to truncate: no backup has a hard link to it, and no reader holds a shared
 /// lock. Returns whether it did.
-fn may_shrink(file: &File) -> bool {
+fn try_lock_for_truncation(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0 && metadata.len() > STEP_BYTES)
         && file.try_lock().is_ok()
 }
 
-fn shrink_all(mut files: MutexGuard<'_, VecDeque<File>>) {
+fn truncate_queued_files(mut files: MutexGuard<'_, VecDeque<File>>) {
     while let Some(file) = files.front() {
         // Closing a file frees it as well, so an error loses nothing.
         if truncate_one_step(file).unwrap_or(0) == 0 {
@@ -93,12 +93,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let deleter = GradualDeleter::default();
         let layout = ChunkLayout::from_size(3 * STEP_BYTES).unwrap();
-        let last = layout.count() - 1;
-        let bytes = file::length_with_chunks(layout, layout.count());
+        let last = layout.chunk_count() - 1;
+        let bytes = file::length_with_chunks(layout, layout.chunk_count());
         let paths = ["linked", "read", "unused"].map(|name| directory.path().join(name));
         let watched = paths.each_ref().map(|path| {
             ContentFile::create(path, layout).unwrap();
-            ContentFile::open(path, true).unwrap().truncate(layout.count()).unwrap();
+            ContentFile::open(path, true).unwrap().truncate(layout.chunk_count()).unwrap();
             File::open(path).unwrap()
         });
         fs::hard_link(&paths[0], directory.path().join("backup")).unwrap();

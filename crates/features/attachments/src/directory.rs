@@ -110,7 +110,7 @@ impl FileEntry {
         let (room, stored) = match header {
             Ok((layout, synced)) => {
                 let stored = if kind.is_complete() { layout.size() } else { layout.bytes_before(synced) };
-                (file::length_with_chunks(layout, layout.count()), stored)
+                (file::length_with_chunks(layout, layout.chunk_count()), stored)
             }
             Err(_) => (metadata.len(), 0),
         };
@@ -135,7 +135,7 @@ pub(crate) struct AttachmentDirectory {
     free_bytes_min: u64,
     /// Loaded on first use.
     index: Mutex<Option<FileIndex>>,
-    /// The bytes reserved for uploaded and for fetched content, as last computed by [`Self::reserved_bytes`].
+    /// The bytes reserved for uploaded and for fetched content, as last computed by [`Self::sum_reserved_bytes`].
     room: Mutex<(u64, u64)>,
     deleter: GradualDeleter,
     /// The number of copies evicted since start-up.
@@ -146,14 +146,14 @@ impl AttachmentDirectory {
     pub(crate) fn new(config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let AttachmentsConfig { bytes_max, free_bytes_min, .. } = *config;
         let (index, room, deleter, evicted) = Default::default();
-        Self { path: config.directory_in(data_dir), bytes_max, free_bytes_min, index, room, deleter, evicted }
+        Self { path: config.resolve_directory(data_dir), bytes_max, free_bytes_min, index, room, deleter, evicted }
     }
 
     pub(crate) fn tail_path(&self, id: &ObjectUuid) -> PathBuf {
         FileStage::Upload.path(&self.path, id).with_extension(TAIL)
     }
 
-    pub(crate) fn io_error(&self, error: io::Error) -> ServiceError {
+    pub(crate) fn convert_io_error(&self, error: io::Error) -> ServiceError {
         let message = format!("cannot use the attachments in {}: {error}", self.path.display());
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ServiceError::from_diagnostic(
@@ -169,7 +169,7 @@ impl AttachmentDirectory {
     }
 
     /// Returns the space reserved for uploaded and for fetched content. If the index is locked, returns the previous result.
-    pub(crate) fn reserved_bytes(&self) -> (u64, u64) {
+    pub(crate) fn sum_reserved_bytes(&self) -> (u64, u64) {
         let mut room = self.room.lock();
         if let Some(index) = self.index.try_lock() {
             *room = (0, 0);
@@ -182,9 +182,9 @@ impl AttachmentDirectory {
     }
 
     /// Finds an attachment's file. Detects files that an operator has deleted or restored from a backup.
-    pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<FileEntry>, ServiceError> {
+    pub(crate) fn refresh_and_get_entry(&self, id: &ObjectUuid) -> Result<Option<FileEntry>, ServiceError> {
         self.with_index(|index| {
-            let exists = |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.io_error(error));
+            let exists = |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.convert_io_error(error));
             if let Some(item) = index.get(id)
                 && exists(item.stage)?
             {
@@ -193,7 +193,7 @@ impl AttachmentDirectory {
             index.remove(id);
             if exists(FileStage::Own)? {
                 let restored = FileEntry::load(&self.path, *id, FileStage::Own);
-                index.insert(*id, restored.map_err(|error| self.io_error(error))?);
+                index.insert(*id, restored.map_err(|error| self.convert_io_error(error))?);
             }
             Ok(index.get(id).cloned())
         })
@@ -208,22 +208,22 @@ impl AttachmentDirectory {
     }
 
     /// Creates the file for an upload or fetch, evicting the least recently used copies if that frees enough space.
-    pub(crate) fn reserve(
+    pub(crate) fn make_room_and_create_file(
         &self,
         (id, stage): (ObjectUuid, FileStage),
         layout: ChunkLayout,
         is_held: LegalHoldCheck<'_>,
     ) -> Result<FileEntry, ServiceError> {
         self.with_index(|index| {
-            let reserved_bytes = file::length_with_chunks(layout, layout.count());
-            file::create_directory(&self.path).map_err(|error| self.io_error(error))?;
+            let reserved_bytes = file::length_with_chunks(layout, layout.chunk_count());
+            file::create_directory(&self.path).map_err(|error| self.convert_io_error(error))?;
             self.evict_until_fits(index, reserved_bytes, is_held)?;
 
             let path = stage.path(&self.path, &id);
             if let Err(error) = ContentFile::create(&path, layout) {
                 // A leftover file would block the next attempt.
-                let _ = file::remove(&path);
-                return Err(self.io_error(error));
+                let _ = file::remove_if_exists(&path);
+                return Err(self.convert_io_error(error));
             }
 
             let item = FileEntry { id, stage, reserved_bytes, stored: Arc::default(), last_used: SystemTime::now() };
@@ -243,7 +243,7 @@ impl AttachmentDirectory {
         let total_reserved = index.values().map(|item| item.reserved_bytes).fold(bytes, u64::saturating_add);
         let over_quota = total_reserved.saturating_sub(self.bytes_max);
         let bytes_to_write = count_unwritten_bytes(index).saturating_add(bytes);
-        let over_disk = self.measure_disk_shortfall(bytes_to_write).map_err(|error| self.io_error(error))?;
+        let over_disk = self.reclaim_and_measure_shortfall(bytes_to_write).map_err(|error| self.convert_io_error(error))?;
 
         let bytes_to_free = over_quota.max(over_disk);
         let (copies, freeable_bytes) = select_copies_to_evict(index, bytes_to_free, is_held)?;
@@ -262,7 +262,7 @@ impl AttachmentDirectory {
             }
             let (copies, _) = select_copies_to_evict(
                 index,
-                self.measure_disk_shortfall(0).map_err(|error| self.io_error(error))?,
+                self.reclaim_and_measure_shortfall(0).map_err(|error| self.convert_io_error(error))?,
                 is_held,
             )?;
             self.evict(index, &copies)
@@ -270,7 +270,7 @@ impl AttachmentDirectory {
     }
 
     pub(crate) fn check_free_space(&self) -> io::Result<()> {
-        if self.measure_disk_shortfall(0)? == 0 {
+        if self.reclaim_and_measure_shortfall(0)? == 0 {
             return Ok(());
         }
         let message = format!("less than {} MiB are free (`free_bytes_min`)", self.free_bytes_min >> 20);
@@ -284,10 +284,10 @@ impl AttachmentDirectory {
             let current = current.ok_or_else(|| ServiceError::not_found("the content"))?;
             let kind = if current.stage.is_own() { FileStage::Own } else { FileStage::Copy };
             let path = kind.path(&self.path, &item.id);
-            fs::rename(current.stage.path(&self.path, &item.id), &path).map_err(|error| self.io_error(error))?;
+            fs::rename(current.stage.path(&self.path, &item.id), &path).map_err(|error| self.convert_io_error(error))?;
             current.stage = kind;
             current.last_used = SystemTime::now();
-            file::sync_parent(&path).map_err(|error| self.io_error(error))
+            file::sync_parent(&path).map_err(|error| self.convert_io_error(error))
         })
     }
 
@@ -313,11 +313,11 @@ impl AttachmentDirectory {
         let paths = std::iter::once(self.tail_path(id)).chain(FileStage::ALL.map(|kind| kind.path(&self.path, id)));
         let mut is_removed = false;
         for path in paths {
-            is_removed |= self.deleter.remove(&path).map_err(|error| self.io_error(error))?;
+            is_removed |= self.deleter.remove(&path).map_err(|error| self.convert_io_error(error))?;
         }
         index.remove(id);
         if is_removed {
-            file::sync_parent(&self.tail_path(id)).map_err(|error| self.io_error(error))?;
+            file::sync_parent(&self.tail_path(id)).map_err(|error| self.convert_io_error(error))?;
         }
         Ok(is_removed)
     }
@@ -332,7 +332,7 @@ impl AttachmentDirectory {
     }
 
     /// Returns how many bytes must be freed to write `bytes` more and still keep `free_bytes_min` free.
-    fn measure_disk_shortfall(&self, bytes: u64) -> io::Result<u64> {
+    fn reclaim_and_measure_shortfall(&self, bytes: u64) -> io::Result<u64> {
         loop {
             let disk = rustix::fs::statvfs(&self.path)?;
             let free = disk.f_bavail.saturating_mul(disk.f_frsize);
@@ -362,7 +362,7 @@ impl AttachmentDirectory {
             let load = |(id, kind)| FileEntry::load(&self.path, id, kind).map(|item| (id, item));
             let loaded =
                 list_files(&self.path).and_then(|files| files.into_iter().map(load).collect::<io::Result<FileIndex>>());
-            *index = Some(loaded.map_err(|error| self.io_error(error))?);
+            *index = Some(loaded.map_err(|error| self.convert_io_error(error))?);
         }
         work(index.get_or_insert_default())
     }

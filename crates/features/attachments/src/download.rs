@@ -38,8 +38,8 @@ impl OpenedAttachment {
         let layout = layout_for_size(manifest.size)?;
         let file = match directory.open(item) {
             Ok(file) if file.layout == layout => file,
-            Err(error) if !is_corruption_error(&error) => return Err(directory.io_error(error)),
-            _ => return Err(handle_damaged_file(&context, &manifest, item.stage, "its header")),
+            Err(error) if !is_corruption_error(&error) => return Err(directory.convert_io_error(error)),
+            _ => return Err(report_damage_and_delete_copy(&context, &manifest, item.stage, "its header")),
         };
 
         let cipher = ChunkCipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
@@ -50,7 +50,7 @@ impl OpenedAttachment {
     /// Streams the plaintext of `range`, clamped to the content's size. Each piece is authenticated before it is yielded.
     ///
     /// The stream fails at a damaged chunk, and as soon as the attachment is withdrawn. Stop reading at the first error.
-    pub fn read(self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, ServiceError>> {
+    pub fn stream_plaintext(self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, ServiceError>> {
         let start = range.start;
         let end = range.end.min(self.manifest.size);
         let content = Arc::new(self);
@@ -59,7 +59,7 @@ impl OpenedAttachment {
         let read = move |number: u64| {
             let content = content.clone();
             let reading = cresset_tasks::spawn_blocking(move || {
-                let chunk = content.decrypt_chunk(number as u32)?;
+                let chunk = content.read_and_decrypt_chunk(number as u32)?;
                 let first = number * CHUNK_BYTES;
                 Ok(chunk.slice(start.saturating_sub(first) as usize..(end - first).min(chunk.len() as u64) as usize))
             });
@@ -68,29 +68,29 @@ impl OpenedAttachment {
         futures::stream::iter(numbers).map(read).buffered(READ_AHEAD).boxed()
     }
 
-    fn decrypt_chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
+    fn read_and_decrypt_chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
         if self.context.manifests.find_live_record(&self.manifest.id)?.is_none() {
             return Err(ServiceError::not_found_with_message("the attachment was withdrawn"));
         }
 
         let mut chunk = match self.file.read_chunk(number) {
-            Err(error) if !is_corruption_error(&error) => return Err(self.context.directory.io_error(error)),
+            Err(error) if !is_corruption_error(&error) => return Err(self.context.directory.convert_io_error(error)),
             chunk => chunk.unwrap_or_default(),
         };
         let content =
-            self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(|| self.decryption_error(number))?;
+            self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(|| self.handle_decryption_failure(number))?;
         Ok(Bytes::from(chunk).slice(content))
     }
 
     /// Builds the error for a chunk that fails to decrypt, distinguishing bad encryption at the origin from local
     /// disk damage. A damaged copy is deleted, unless it is under legal hold.
-    fn decryption_error(&self, number: u32) -> ServiceError {
+    fn handle_decryption_failure(&self, number: u32) -> ServiceError {
         let stored = self.file.read_digests().and_then(|digests| Ok((digests, self.file.read_chunk(number)?)));
         let is_as_published = stored.is_ok_and(|(digests, chunk)| {
             chunks::compute_root(&digests) == self.manifest.root && chunks::matches_digest(&digests, number, &chunk)
         });
         if !is_as_published {
-            return handle_damaged_file(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));
+            return report_damage_and_delete_copy(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));
         }
         ServiceError::integrity_error(format!(
             "chunk {number} of the attachment was not encrypted with the key in its manifest"
@@ -100,7 +100,7 @@ impl OpenedAttachment {
 }
 
 /// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
-fn handle_damaged_file(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
+fn report_damage_and_delete_copy(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
     let may_delete = kind == FileStage::Copy && context.is_under_legal_hold(&manifest.id) == Ok(false);
     let hint = if may_delete && context.directory.remove(&manifest.id).is_ok() {
         "the damaged copy was deleted; fetch it again"

@@ -43,7 +43,7 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-pub(crate) fn remove(path: &Path) -> io::Result<bool> {
+pub(crate) fn remove_if_exists(path: &Path) -> io::Result<bool> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         removed => removed.map(|()| true),
@@ -82,11 +82,11 @@ impl ContentFile {
 
     /// Returns the number of chunks known to be synced. The file may contain more.
     pub(crate) fn read_synced_count(&self) -> io::Result<u32> {
-        Ok(u64::from_be_bytes(read_word(&self.file, SYNCED_AT)?).min(self.layout.count().into()) as u32)
+        Ok(u64::from_be_bytes(read_word(&self.file, SYNCED_AT)?).min(self.layout.chunk_count().into()) as u32)
     }
 
     /// Syncs the file, then records in its header that `chunks` chunks are durable.
-    pub(crate) fn sync(&self, chunks: u32) -> io::Result<()> {
+    pub(crate) fn sync_and_record_count(&self, chunks: u32) -> io::Result<()> {
         self.file.sync_data()?;
         self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)
     }
@@ -108,7 +108,7 @@ impl ContentFile {
             self.file.sync_data()?;
         }
         self.file.set_len(length_with_chunks(self.layout, chunks))?;
-        self.sync(chunks)
+        self.sync_and_record_count(chunks)
     }
 
     /// Recovers after an interruption. Keeps the synced chunks and any following ones that `keep` accepts, truncates the rest, and
@@ -124,7 +124,7 @@ impl ContentFile {
             chunks = 0;
         }
 
-        while chunks < self.layout.count()
+        while chunks < self.layout.chunk_count()
             && bytes >= length_with_chunks(self.layout, chunks + 1)
             && keep(chunks, self.read_chunk(chunks)?)?
         {
@@ -136,7 +136,7 @@ impl ContentFile {
     }
 
     pub(crate) fn read_chunk(&self, number: u32) -> io::Result<Vec<u8>> {
-        self.read(length_with_chunks(self.layout, number), self.layout.sealed_chunk_len(number))
+        self.read_bytes_at(length_with_chunks(self.layout, number), self.layout.sealed_chunk_len(number))
     }
 
     /// Reads an encrypted chunk with direct I/O if possible, which saves a copy and leaves the page cache to the database.
@@ -155,7 +155,7 @@ impl ContentFile {
     }
 
     pub(crate) fn read_digests(&self) -> io::Result<Vec<u8>> {
-        self.read(HEADER_BYTES, self.layout.digest_table_len())
+        self.read_bytes_at(HEADER_BYTES, self.layout.digest_table_len())
     }
 
     /// Writes consecutive digests, starting at chunk `first`.
@@ -163,7 +163,7 @@ impl ContentFile {
         self.file.write_all_at(digests, HEADER_BYTES + u64::from(first) * DIGEST_BYTES as u64)
     }
 
-    fn read(&self, at: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    fn read_bytes_at(&self, at: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let mut read = vec![0; bytes];
         self.file.read_exact_at(&mut read, at)?;
         Ok(read)

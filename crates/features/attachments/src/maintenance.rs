@@ -44,7 +44,7 @@ impl AttachmentMaintenance {
     /// Handles withdrawals and erasures until dropped. The handler blocks, so this needs its own task.
     pub(crate) async fn handle_withdrawals_and_erasures(self: Arc<Self>) {
         let settle = |removals: &[RemovedVersion]| {
-            removals.iter().try_for_each(|removal| self.apply_manifest_status(&removal.uuid).map(drop))
+            removals.iter().try_for_each(|removal| self.clean_up_by_manifest_status(&removal.uuid).map(drop))
         };
         self.context.manifests.follower("attachments").follow_removals(settle).await;
     }
@@ -53,7 +53,7 @@ impl AttachmentMaintenance {
     pub(crate) async fn prefetch_new_attachments(self: Arc<Self>) {
         if !self.context.config.prefetch.is_empty() {
             let follower = self.context.manifests.follower("attachments-prefetch");
-            follower.follow_arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch(record)).await;
+            follower.follow_arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch_if_wanted(record)).await;
         }
     }
 
@@ -69,14 +69,14 @@ impl AttachmentMaintenance {
     /// Runs one round of maintenance. A failing step does not stop the others.
     pub(crate) fn run_maintenance_round(&self, sweeps: bool) -> Result<(), ServiceError> {
         let fetches = self.fetches.resume_or_expire();
-        let uploads = self.uploads.delete_expired();
+        let uploads = self.uploads.delete_expired_and_orphaned();
         let relieved = self.context.directory.evict_if_disk_low(&|id| self.context.is_under_legal_hold(id));
-        let swept = if sweeps { self.reconcile_files().and(self.find_damaged_files(false).map(drop)) } else { Ok(()) };
+        let swept = if sweeps { self.reconcile_files().and(self.find_damage_and_update_metric(false).map(drop)) } else { Ok(()) };
         fetches.and(uploads).and(relieved).and(swept)
     }
 
     /// Finds this hub's attachments whose file is missing. With `verifies_content`, also verifies each file against its manifest.
-    pub(crate) fn find_damaged_files(
+    pub(crate) fn find_damage_and_update_metric(
         &self,
         verifies_content: bool,
     ) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
@@ -123,7 +123,7 @@ impl AttachmentMaintenance {
             return Ok(false);
         }
         // Stop at shutdown: the result is then unused, and further reading would keep the database open.
-        for number in (0..file.layout.count()).take_while(|_| !self.uploads.stop.is_cancelled()) {
+        for number in (0..file.layout.chunk_count()).take_while(|_| !self.uploads.stop.is_cancelled()) {
             if !chunks::matches_digest(&digests, number, &file.read_chunk(number)?) {
                 return Ok(false);
             }
@@ -132,13 +132,13 @@ impl AttachmentMaintenance {
     }
 
     /// Cancels the fetch or deletes the files, as the manifest's status requires.
-    fn apply_manifest_status(&self, id: &ObjectUuid) -> Result<ManifestStatus, ServiceError> {
+    fn clean_up_by_manifest_status(&self, id: &ObjectUuid) -> Result<ManifestStatus, ServiceError> {
         let status = self.context.manifests.manifest_status(id)?;
         match status {
             ManifestStatus::Live | ManifestStatus::Unknown => {}
             // Cancel only an unfinished fetch. Complete content is kept until its manifest is destroyed.
             ManifestStatus::Withdrawn => {
-                if self.context.directory.find(id)?.is_some_and(|item| item.stage == FileStage::Partial) {
+                if self.context.directory.refresh_and_get_entry(id)?.is_some_and(|item| item.stage == FileStage::Partial) {
                     self.fetches.cancel_and_delete_files(id)?;
                 }
             }
@@ -164,7 +164,7 @@ impl AttachmentMaintenance {
 
         let mut orphans = BTreeSet::new();
         for item in directory.list_entries()? {
-            if self.apply_manifest_status(&item.id)? != ManifestStatus::Unknown || on_hold.contains(&item.id) {
+            if self.clean_up_by_manifest_status(&item.id)? != ManifestStatus::Unknown || on_hold.contains(&item.id) {
                 continue;
             }
 
@@ -172,7 +172,7 @@ impl AttachmentMaintenance {
                 FileStage::Upload => {}
                 FileStage::Partial | FileStage::Copy => drop(self.fetches.cancel_and_delete_files(&item.id)?),
                 FileStage::Own => {
-                    self.expire_orphan(&item.id)?;
+                    self.track_or_delete_orphan(&item.id)?;
                     orphans.insert(item.id.to_string());
                 }
             }
@@ -189,7 +189,7 @@ impl AttachmentMaintenance {
     }
 
     /// Records when a file of this hub was first found without a manifest, and deletes it [`ORPHAN_KEPT_S`] later.
-    fn expire_orphan(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
+    fn track_or_delete_orphan(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let AttachmentContext { directory, log, storage, .. } = &*self.context;
         let orphaned_since = storage.key_value_store(Dataset::AttachmentOrphans);
         let name = id.to_string();
@@ -206,7 +206,7 @@ impl AttachmentMaintenance {
         Ok(())
     }
 
-    fn prefetch(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+    fn prefetch_if_wanted(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
         let id = record.object.uuid;
         let log = &self.context.log;
         if record.origin == log.me || record.stored.0.saturating_add(PREFETCH_AGE_MAX_S) <= log.now().0 {

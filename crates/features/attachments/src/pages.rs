@@ -84,7 +84,7 @@ async fn handle_list(service: Service, viewer: Viewer, query: FormFields) -> Pag
 async fn handle_show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     let id = parse_object_id(&id)?;
     let status = read_as_viewer(service, &viewer, move |attachments, reader| {
-        Ok(attachments.summarise(attachments.status(reader, &id)?))
+        Ok(attachments.summarise(attachments.load_status(reader, &id)?))
     });
     let row = AttachmentRow { summary: status.await? };
     render(&DetailPage { page: viewer.new_page(ATTACHMENTS, row.title()), map: row.build_map(), row })
@@ -106,7 +106,7 @@ async fn handle_download(
 ) -> PageResult {
     let id = parse_object_id(&id)?;
     let open = read_as_viewer(service, &viewer, move |attachments, reader| {
-        AttachmentDownload::open(attachments, reader, &id, &method, &headers)
+        AttachmentDownload::open_and_log_access(attachments, reader, &id, &method, &headers)
     });
     Ok(open.await?.into_response().await?)
 }
@@ -139,7 +139,7 @@ impl AttachmentRow {
 
     /// The name of its kind.
     pub fn kind(&self) -> String {
-        text::label(self.summary.manifest.description.kind)
+        text::humanise_identifier(self.summary.manifest.description.kind)
     }
 
     /// Its size, with a unit.
@@ -150,7 +150,7 @@ impl AttachmentRow {
     /// The country that shared it.
     pub fn origin(&self) -> String {
         let country = self.summary.origin.as_deref().and_then(|name| name.split(' ').next());
-        country.map_or_else(|| "Not named".to_owned(), text::country)
+        country.map_or_else(|| "Not named".to_owned(), text::look_up_country_name)
     }
 
     fn state_badge(&self) -> (&'static str, &'static str) {
@@ -182,6 +182,6 @@ impl AttachmentRow {
 fn format_size(bytes: u64) -> String {
     match [(30_u32, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >= (1_u64 << *shift)) {
         Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => text::counted(bytes, "byte"),
+        None => text::format_count_with_noun(bytes, "byte"),
     }
 }

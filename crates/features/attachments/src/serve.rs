@@ -63,10 +63,10 @@ impl AttachmentServer {
             return Err(RequestRejection::NotFound);
         }
 
-        log.may_release().map_err(|_| RequestRejection::Busy)
+        log.check_release_allowed().map_err(|_| RequestRejection::Busy)
     }
 
-    fn log_fetch(&self, hub: HubId, object: ObjectUuid) -> Result<(), RequestRejection> {
+    fn authorise_and_log_first_fetch(&self, hub: HubId, object: ObjectUuid) -> Result<(), RequestRejection> {
         if self.logged.lock().contains(&(object, hub)) {
             return Ok(());
         }
@@ -74,7 +74,7 @@ impl AttachmentServer {
         // Exclude concurrent withdrawals, because an audit treats a Fetch record after the withdrawal as a violation.
         self.context.withdrawals.with_withdrawals_paused(|| {
             self.authorise(hub, object)?;
-            self.context.log.log_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| RequestRejection::Busy)
+            self.context.log.log_private_records_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| RequestRejection::Busy)
         })?;
 
         let mut logged = self.logged.lock();
@@ -97,11 +97,11 @@ impl AttachmentServer {
             .map_err(log_and_reject)?;
         let bytes = match piece {
             AttachmentPiece::Digests => file.read_digests().map(Bytes::from),
-            AttachmentPiece::Chunk(number) if number < file.layout.count() => file.read_chunk_uncached(number),
+            AttachmentPiece::Chunk(number) if number < file.layout.chunk_count() => file.read_chunk_uncached(number),
             AttachmentPiece::Chunk(_) => return Err(RequestRejection::Invalid),
         };
         let bytes = bytes.map_err(log_and_reject)?;
-        self.log_fetch(hub, id)?;
+        self.authorise_and_log_first_fetch(hub, id)?;
         Ok(bytes)
     }
 

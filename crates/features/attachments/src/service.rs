@@ -82,38 +82,38 @@ impl AttachmentService {
         let mut listed = Vec::new();
         for handle in handles.iter().skip(selection.skip).take(selection.limit) {
             if let Some(authorised) = reader.open_manifest(handle)? {
-                listed.push(self.describe(handle, authorised)?);
+                listed.push(self.build_attachment_status(handle, authorised)?);
             }
         }
         Ok(listed)
     }
 
     /// One attachment, with the progress of its fetch.
-    pub fn status(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
-        let (handle, authorised) = self.find(reader, id)?;
-        self.describe(&handle, authorised)
+    pub fn load_status(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
+        let (handle, authorised) = self.find_authorised_manifest(reader, id)?;
+        self.build_attachment_status(&handle, authorised)
     }
 
     /// Starts or resumes fetching the content, unless it is already stored or being fetched. Does not wait for the fetch.
     ///
     /// Fails if the key is withheld, if this hub is the origin and has lost the file, or if there is too little disk space.
     pub fn start_or_resume_fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
-        let (handle, authorised) = self.find(reader, id)?;
-        match self.availability(&handle, &authorised)? {
+        let (handle, authorised) = self.find_authorised_manifest(reader, id)?;
+        match self.determine_availability(&handle, &authorised)? {
             ContentAvailability::Here | ContentAvailability::Fetching { .. } => {}
             ContentAvailability::Absent | ContentAvailability::Failed { .. } => {
                 self.fetches.start_or_retry_fetch(*id, authorised.manifest.size)?
             }
             other => return Err(unavailable_error(&other)),
         }
-        self.describe(&handle, authorised)
+        self.build_attachment_status(&handle, authorised)
     }
 
     /// Opens content that is [here](ContentAvailability::Here). Fails as [busy](cresset_hub::error::ErrorKind::Busy) if it is not fetched yet, and
     /// starts no fetch.
     pub fn open(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<OpenedAttachment, ServiceError> {
-        let (handle, authorised) = self.find(reader, id)?;
-        match (self.availability(&handle, &authorised)?, self.context.directory.find(id)?, authorised.key) {
+        let (handle, authorised) = self.find_authorised_manifest(reader, id)?;
+        match (self.determine_availability(&handle, &authorised)?, self.context.directory.refresh_and_get_entry(id)?, authorised.key) {
             (ContentAvailability::Here, Some(item), Some(key)) => {
                 OpenedAttachment::open(self.context.clone(), &item, authorised.manifest, &key)
             }
@@ -126,7 +126,7 @@ impl AttachmentService {
     ///
     /// Offer this only to operators, because other readers may need the copy.
     pub fn drop_copy(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<bool, ServiceError> {
-        let (handle, _) = self.find(reader, id)?;
+        let (handle, _) = self.find_authorised_manifest(reader, id)?;
         if handle.origin == self.context.log.me {
             let error = ServiceError::usage_error(
                 "this hub is the origin of the attachment, and other hubs fetch it from here",
@@ -134,7 +134,7 @@ impl AttachmentService {
             return Err(error.with_hint("use `cresset withdraw` to withdraw the attachment"));
         }
 
-        let kind = self.context.directory.find(id)?.map(|item| item.stage);
+        let kind = self.context.directory.refresh_and_get_entry(id)?.map(|item| item.stage);
         if kind == Some(FileStage::Copy) && self.context.is_under_legal_hold(id)? {
             return Err(ServiceError::usage_error("a legal hold keeps this copy")
                 .with_hint("`cresset legal-hold list` shows the holds"));
@@ -144,7 +144,7 @@ impl AttachmentService {
 
     /// Verifies this hub's own attachments, and returns those whose file is missing or does not match its manifest.
     pub fn find_damaged_own_attachments(&self) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
-        self.upkeep.find_damaged_files(true)
+        self.upkeep.find_damage_and_update_metric(true)
     }
 
     /// The number of this hub's attachments whose file was missing at the last check, at most ten minutes ago. Does not block.
@@ -155,7 +155,7 @@ impl AttachmentService {
     /// Returns the current metrics. Does not block.
     pub fn collect_metrics(&self) -> AttachmentMetrics {
         let AttachmentContext { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
-        let (own_bytes, copy_bytes) = directory.reserved_bytes();
+        let (own_bytes, copy_bytes) = directory.sum_reserved_bytes();
         let (fetching, failed) = self.fetches.count_active_and_failed();
         AttachmentMetrics {
             own_bytes,
@@ -171,7 +171,7 @@ impl AttachmentService {
         }
     }
 
-    fn find(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
+    fn find_authorised_manifest(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
         self.context.require_writer()?;
         let not_found = || ServiceError::not_found_with_message("this hub has no such attachment");
         let handle =
@@ -180,13 +180,13 @@ impl AttachmentService {
         Ok((handle, authorised))
     }
 
-    fn describe(&self, handle: &ObjectHandle, authorised: AuthorisedManifest) -> Result<Attachment, ServiceError> {
-        let availability = self.availability(handle, &authorised)?;
+    fn build_attachment_status(&self, handle: &ObjectHandle, authorised: AuthorisedManifest) -> Result<Attachment, ServiceError> {
+        let availability = self.determine_availability(handle, &authorised)?;
         let origin = (!authorised.is_anonymous).then_some(handle.origin);
         Ok(Attachment { manifest: authorised.manifest, origin, stored_at: handle.stored, availability })
     }
 
-    fn availability(
+    fn determine_availability(
         &self,
         handle: &ObjectHandle,
         authorised: &AuthorisedManifest,
@@ -195,10 +195,10 @@ impl AttachmentService {
             return Ok(ContentAvailability::Withheld);
         }
         let is_own = handle.origin == self.context.log.me;
-        Ok(match self.context.directory.find(&handle.object.uuid)? {
+        Ok(match self.context.directory.refresh_and_get_entry(&handle.object.uuid)? {
             Some(item) if item.stage.is_complete() => ContentAvailability::Here,
             _ if is_own => ContentAvailability::Missing,
-            Some(item) => self.fetches.progress(&item),
+            Some(item) => self.fetches.report_fetch_status(&item),
             None => ContentAvailability::Absent,
         })
     }
@@ -212,7 +212,7 @@ impl HubFeature for AttachmentService {
             let server = Arc::new(AttachmentServer::new(self.context.clone()));
             let mut tasks = JoinSet::new();
             tasks.spawn_boxed(async move { network.serve_attachments(server).await });
-            tasks.spawn_boxed(self.fetches.clone().run());
+            tasks.spawn_boxed(self.fetches.clone().run_queued_fetches());
             tasks.spawn_boxed(self.upkeep.clone().handle_withdrawals_and_erasures());
             tasks.spawn_boxed(self.upkeep.clone().prefetch_new_attachments());
             tasks.spawn_boxed(self.upkeep.clone().run_periodic_maintenance());

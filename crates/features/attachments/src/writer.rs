@@ -77,7 +77,7 @@ impl ChunkWriter {
         let chunks = self.synced..self.written;
         self.synced = chunks.end;
         self.syncing = Some(spawn_blocking(move || {
-            file.sync(chunks.end)?;
+            file.sync_and_record_count(chunks.end)?;
             file.evict_from_page_cache(chunks);
             directory.check_free_space()
         }));
@@ -92,7 +92,7 @@ impl ChunkWriter {
         // After a failed sync, the next one may succeed although the data is lost.
         self.await_sync().await?;
         if self.written > self.synced {
-            block_in_place(|| self.file.sync(self.written))?;
+            block_in_place(|| self.file.sync_and_record_count(self.written))?;
         }
         outcome.map(|()| self.written)
     }

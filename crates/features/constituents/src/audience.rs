@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::asset_index::ObjectAssetIndex;
 use crate::hosts::{HostRow, HostsExtract};
-use crate::item::{ObjectHead, ReasonVisibility, mark_exploited};
+use crate::item::{ObjectHead, ReasonVisibility, copy_with_exploited_flags};
 use crate::reason::AssetMatchReason;
 use crate::service::ConcernService;
 use crate::views::{ObjectViewCache, Reasons};
@@ -51,7 +51,7 @@ impl ConcernedAccounts {
     }
 
     /// The number of concerned accounts from which policy hides all of their asset matches.
-    pub fn count_excluded(&self) -> usize {
+    pub fn count_without_read_access(&self) -> usize {
         self.rows.iter().filter(|(.., readable)| *readable == ReasonVisibility::Nothing).count()
     }
 
@@ -64,7 +64,7 @@ impl ConcernedAccounts {
                 organisation: account.organisation.name.clone(),
                 email: account.email.clone(),
                 readable: *readable,
-                reasons: mark_exploited(reasons, &self.exploited),
+                reasons: copy_with_exploited_flags(reasons, &self.exploited),
             }
         })
     }
@@ -86,7 +86,7 @@ impl ConcernService {
 
         // Policy may show each account a different part of the object. `views` caches those parts. `products` links
         // exploited vulnerabilities to products, so that a CVE id alone can concern an account.
-        let (accounts, matcher) = self.load_matcher();
+        let (accounts, matcher) = self.load_accounts_and_matcher();
         let products = self.load_exploited_products()?;
         let is_current = true;
         let mut views = ObjectViewCache::new(&self.access, &products, &handle, is_current);
@@ -101,7 +101,7 @@ impl ConcernService {
             let reasons = views.match_assets(viewer, output, assets)?;
             if !reasons.is_empty() {
                 // The account itself may be allowed to see less than the operator.
-                let readable = ReasonVisibility::from_reasons(&reasons, &views.match_as_account(account)?);
+                let readable = ReasonVisibility::from_reasons(&reasons, &views.find_matches_visible_to_account(account)?);
                 rows.push((account.clone(), reasons, readable));
             }
         }
@@ -116,7 +116,7 @@ impl ConcernService {
         let formats = self.access.formats();
         match view.share().media_type.as_str() {
             CSAF_MEDIA_TYPE => self.find_matching_accounts(&ObjectAssetIndex::from_advisory(formats, view)),
-            other if HostsExtract::covers(other) => self
+            other if HostsExtract::covers_media_type(other) => self
                 .find_matching_accounts(&ObjectAssetIndex::from_host_rows(HostsExtract::collect_rows(formats, view))),
             _ => Ok(Vec::new()),
         }
@@ -131,7 +131,7 @@ impl ConcernService {
     }
 
     fn find_matching_accounts(&self, subjects: &ObjectAssetIndex) -> Result<Vec<Arc<Account>>, StoreError> {
-        let (accounts, matcher) = self.load_matcher();
+        let (accounts, matcher) = self.load_accounts_and_matcher();
         let mut found = matcher.find_by_products(subjects, &*self.load_exploited_products()?);
         let has_host = |account: &Arc<Account>| {
             account.assets.as_deref().is_some_and(|assets| !subjects.match_hosts(assets).is_empty())

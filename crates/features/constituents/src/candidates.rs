@@ -37,7 +37,7 @@ pub(crate) fn find_for_assets(
 /// These assets are what the organisation wants to be warned about. `stored` limits the time of arrival. The
 /// queries may find too much, so each result must still be matched exactly.
 fn build_asset_queries(assets: &Assets, exploited: &ExploitedProducts, stored: RangeInclusive<u64>) -> Vec<Query> {
-    let (host_terms, products) = split_assets(assets);
+    let (host_terms, products) = collect_host_terms_and_products(assets);
 
     // Pair each format with what to look for in it. Hosts count in any format (`None`). Products count by name in
     // CSAF advisories, and in MISP and STIX reports through the CVE ids of their exploited vulnerabilities.
@@ -66,7 +66,7 @@ fn build_asset_queries(assets: &Assets, exploited: &ExploitedProducts, stored: R
 }
 
 /// Splits assets into search terms for their hosts, and their products.
-fn split_assets(assets: &Assets) -> (Vec<SearchTerm>, Vec<RegisteredProduct>) {
+fn collect_host_terms_and_products(assets: &Assets) -> (Vec<SearchTerm>, Vec<RegisteredProduct>) {
     let mut hosts = Vec::new();
     let mut products = Vec::new();
     for asset in assets.entries() {
@@ -103,7 +103,7 @@ pub(crate) fn find_advisories(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Re
 /// Terms of which every advisory that names one of the products has one.
 pub(crate) fn build_product_terms(products: &[RegisteredProduct]) -> Vec<SearchTerm> {
     let mut phrases = BTreeSet::new();
-    for key in BTreeSet::from_iter(products.iter().flat_map(RegisteredProduct::lookup_keys)) {
+    for key in BTreeSet::from_iter(products.iter().flat_map(RegisteredProduct::build_advisory_lookup_keys)) {
         // The advisory may write the key as two words.
         let splits = key.char_indices().filter_map(|(at, _)| key.split_at_checked(at));
         phrases.extend(splits.filter_map(|(start, end)| Phrase::of(&format!("{start} {end}"))));

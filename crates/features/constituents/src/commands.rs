@@ -50,7 +50,7 @@ pub struct ConcernsArguments {
 }
 
 /// Runs `cresset concerns`.
-pub fn run(client: &ControlClient, arguments: &ConcernsArguments, output: Output) -> CommandResult {
+pub fn run_concerns_command(client: &ControlClient, arguments: &ConcernsArguments, output: Output) -> CommandResult {
     if !arguments.product.is_empty() {
         let response: PreviewResponse =
             client.post(PREVIEW_ROUTE, &PreviewRequest { products: arguments.product.clone() })?;
@@ -76,7 +76,7 @@ pub fn run(client: &ControlClient, arguments: &ConcernsArguments, output: Output
 /// Prints the result of a command that has registered the `products` that an organisation uses, followed by the
 /// advisories that they match. A misspelt name would silently match nothing, and this lets the user notice. `text`
 /// is the result for people, and `answer` the one for JSON output, which gains a field `matches`.
-pub fn print_registration<T: Serialize>(
+pub fn fetch_previews_and_print_registration<T: Serialize>(
     client: &ControlClient,
     output: Output,
     answer: &T,

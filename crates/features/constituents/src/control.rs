@@ -74,15 +74,15 @@ pub(crate) struct PreviewResponse {
 
 const OBJECTS: usize = 20;
 
-pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
+pub(crate) fn build_router(concerns: Arc<ConcernService>) -> Router {
     Router::new()
-        .route("/v1/objects/{uuid}/constituents", get(handle_object_audience))
-        .route("/v1/concerns", get(handle_account_concerns))
-        .route("/v1/concerns/products", post(handle_preview))
+        .route("/v1/objects/{uuid}/constituents", get(handle_list_concerned_accounts))
+        .route("/v1/concerns", get(handle_list_account_concerns))
+        .route("/v1/concerns/products", post(handle_preview_products))
         .with_state(concerns)
 }
 
-async fn handle_preview(State(concerns): State<Arc<ConcernService>>, body: Body) -> ApiResult<PreviewResponse> {
+async fn handle_preview_products(State(concerns): State<Arc<ConcernService>>, body: Body) -> ApiResult<PreviewResponse> {
     let PreviewRequest { products } = read_json(body, REQUEST_BYTES_MAX).await?;
     let response = run_blocking(move || {
         if products.len() > PREVIEWED_MAX {
@@ -93,7 +93,7 @@ async fn handle_preview(State(concerns): State<Arc<ConcernService>>, body: Body)
     Ok(Json(response.await?))
 }
 
-async fn handle_object_audience(
+async fn handle_list_concerned_accounts(
     State(concerns): State<Arc<ConcernService>>,
     Path(uuid): Path<String>,
     Params(ConcernedAccountsQuery { offset, limit }): Params<ConcernedAccountsQuery>,
@@ -110,13 +110,13 @@ async fn handle_object_audience(
         let first = offset.unwrap_or(0);
         let constituents = audience.iter_accounts(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
         let total = audience.count();
-        let excluded = audience.count_excluded();
+        let excluded = audience.count_without_read_access();
         Ok(ConcernedAccountsResponse { object: audience.object, total, excluded, constituents })
     });
     Ok(Json(response.await?))
 }
 
-async fn handle_account_concerns(
+async fn handle_list_account_concerns(
     State(concerns): State<Arc<ConcernService>>,
     Params(ConcernsQuery { account, since, cursor, limit }): Params<ConcernsQuery>,
 ) -> ApiResult<ConcernsResponse> {

@@ -22,7 +22,7 @@ pub fn render_concerns_csv(found: &ConcernList, is_for_operator: bool) -> String
         if is_for_operator {
             cells.extend(readable.map(ReasonVisibility::as_csv_value));
         }
-        add_rows(&mut text, &cells, reasons);
+        append_reason_rows(&mut text, &cells, reasons);
     }
 
     for concern in &found.exploited {
@@ -30,7 +30,7 @@ pub fn render_concerns_csv(found: &ConcernList, is_for_operator: bool) -> String
         let mut cells =
             vec![stored.as_str(), "", "Known exploited vulnerabilities", "exploited", Tlp::Clear.label(), ""];
         cells.extend(is_for_operator.then_some(ReasonVisibility::All.as_csv_value()));
-        add_rows(&mut text, &cells, std::slice::from_ref(&concern.reason));
+        append_reason_rows(&mut text, &cells, std::slice::from_ref(&concern.reason));
     }
     text
 }
@@ -44,12 +44,12 @@ pub fn render_audience_csv(audience: &ConcernedAccounts) -> String {
         let may_read = account.readable.as_csv_value();
         let cells =
             [account.organisation.as_str(), &account.name, &account.account, email, may_read, &audience.object.tlp];
-        add_rows(&mut text, &cells, &account.reasons);
+        append_reason_rows(&mut text, &cells, &account.reasons);
     }
     text
 }
 
-fn add_rows(text: &mut String, first: &[&str], reasons: &[AssetMatchReason]) {
+fn append_reason_rows(text: &mut String, first: &[&str], reasons: &[AssetMatchReason]) {
     for reason in reasons {
         let ids = |only_exploited: bool| {
             let selected =

@@ -80,11 +80,11 @@ struct ConstituentFeedPage {
 impl ConcernService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe_api() -> OpenApi {
-        routes().into_openapi()
+        build_router().into_openapi()
     }
 }
 
-fn routes() -> OpenApiRouter<Arc<ConcernService>> {
+fn build_router() -> OpenApiRouter<Arc<ConcernService>> {
     OpenApiRouter::new()
         .routes(routes!(serve_concerns_feed))
         .routes(routes!(show_concerns_page))
@@ -97,7 +97,7 @@ impl HubFeature for ConcernService {
     }
 
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        routes().with_state(self)
+        build_router().with_state(self)
     }
 
     /// Sends a 401 challenge to unauthenticated requests, so that a browser prompts for the API key.
@@ -113,7 +113,7 @@ impl HubFeature for ConcernService {
     }
 
     fn pages(self: Arc<Self>) -> Router {
-        pages::routes(self)
+        pages::build_router(self)
     }
 
     fn styles(&self) -> &'static str {
@@ -121,7 +121,7 @@ impl HubFeature for ConcernService {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
+        control::build_router(self)
     }
 }
 
@@ -235,5 +235,5 @@ impl ConstituentFeedPage {
 }
 
 fn find_strictest_tlp(found: &ConcernList) -> Tlp {
-    found.items.iter().map(|item| item.object.label()).max().unwrap_or(Tlp::Clear)
+    found.items.iter().map(|item| item.object.parse_tlp_or_red()).max().unwrap_or(Tlp::Clear)
 }

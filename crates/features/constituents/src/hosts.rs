@@ -121,7 +121,7 @@ impl HostsExtract {
             // An IntelMQ event can span several units. `last_attack` remembers the one that describes the attack,
             // from which a later unit of that event completes its report.
             let mut report = HostReport::from_unit(schema, &unit, identifiers.is_some());
-            let draws_on = if is_batch { report.complete_from_event(&unit, index, &mut last_attack) } else { None };
+            let draws_on = if is_batch { report.fill_details_and_track_attack(&unit, index, &mut last_attack) } else { None };
             if let Some(row) = report.into_row(&values) {
                 emit(index, draws_on, row);
             }
@@ -132,7 +132,7 @@ impl HostsExtract {
 impl HostReport {
     /// Builds the row for the hosts among `values`, if there are any.
     fn into_row(mut self, values: &[Observable]) -> Option<HostRow> {
-        let hosts = Vec::from_iter(values.iter().filter(|value| is_host(value)).map(Observable::to_string));
+        let hosts = Vec::from_iter(values.iter().filter(|value| is_host_or_network(value)).map(Observable::to_string));
         if hosts.is_empty() {
             return None;
         }
@@ -152,7 +152,7 @@ impl HostReport {
     /// Fills in the kind and time of the unit's IntelMQ event. Returns the index of another unit if they come from there.
     ///
     /// One event is stored as several units, the attack first. Later ones inherit its kind and time through `last_attack`.
-    fn complete_from_event(
+    fn fill_details_and_track_attack(
         &mut self,
         unit: &Unit,
         index: usize,
@@ -239,7 +239,7 @@ pub(crate) fn is_about_non_attacker(unit: &Unit) -> bool {
     unit.marking.identifier_role > Some(IdentifierRole::Attacker)
 }
 
-fn is_host(value: &Observable) -> bool {
+fn is_host_or_network(value: &Observable) -> bool {
     matches!(
         value,
         Observable::Address(_) | Observable::Network(_) | Observable::AutonomousSystem(_) | Observable::Domain(_)

@@ -81,7 +81,7 @@ impl ReasonVisibility {
 
 impl ObjectHead {
     /// Parses the TLP label. An invalid label is treated as TLP:RED.
-    pub fn label(&self) -> Tlp {
+    pub fn parse_tlp_or_red(&self) -> Tlp {
         Tlp::ALL.into_iter().find(|tlp| tlp.label() == self.tlp).unwrap_or(Tlp::Red)
     }
 }
@@ -105,10 +105,10 @@ impl ConcernService {
         let Some(object) = self.read_object_metadata(reader, handle)? else { return Ok(None) };
         let readable = match reader.principal().account == account.id {
             true => None,
-            false => Some(ReasonVisibility::from_reasons(&reasons, &views.match_as_account(account)?)),
+            false => Some(ReasonVisibility::from_reasons(&reasons, &views.find_matches_visible_to_account(account)?)),
         };
         let catalogue = self.exploited.load_catalogue()?;
-        Ok(Some(ConcernItem { object, reasons: mark_exploited(&reasons, &catalogue), readable }))
+        Ok(Some(ConcernItem { object, reasons: copy_with_exploited_flags(&reasons, &catalogue), readable }))
     }
 
     /// Returns the object's metadata, or `None` if it is hidden or entirely TLP:RED.
@@ -121,7 +121,7 @@ impl ConcernService {
         Ok(Some(ObjectHead {
             uuid: handle.object.uuid.hyphenated(),
             version: handle.object.version.0,
-            title: reader.describe(handle, &grant)?.title.unwrap_or_default().to_owned(),
+            title: reader.describe_and_log_red_read(handle, &grant)?.title.unwrap_or_default().to_owned(),
             format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
             tlp: grant.strictest_tlp().label().to_owned(),
             from: if grant.is_anonymous() { None } else { self.hub.hub_display_name(&handle.origin) },
@@ -131,11 +131,11 @@ impl ConcernService {
 }
 
 /// Copies `reasons` and sets each vulnerability's `exploited` flag from the catalogue.
-pub(crate) fn mark_exploited(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
+pub(crate) fn copy_with_exploited_flags(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
     let mut reasons: Vec<AssetMatchReason> = reasons.iter().map(|reason| AssetMatchReason::clone(reason)).collect();
     for vulnerability in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
         let is_listed = CveId::read(&vulnerability.id).map(|cve| catalogue.lookup(&cve).vulnerability().is_some());
-        vulnerability.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.is_loaded());
+        vulnerability.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.has_complete_list());
     }
     reasons
 }

@@ -71,10 +71,10 @@ impl AssetMatcher {
     fn index_product(&mut self, text: &str, accounts: Vec<AccountId>) {
         let Some(product) = RegisteredProduct::parse(text) else { return };
         let position = self.products.len();
-        for key in product.lookup_keys().into_iter().chain(product.possible_order_numbers()) {
+        for key in product.build_advisory_lookup_keys().into_iter().chain(product.possible_order_numbers()) {
             self.by_key.entry(key).or_default().push(position);
         }
-        for key in product.first_word_lookup_keys() {
+        for key in product.build_leading_word_keys() {
             self.by_leading_key.entry(key).or_default().push(position);
         }
         self.products.push((text.to_owned(), accounts));

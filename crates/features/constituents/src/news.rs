@@ -38,7 +38,7 @@ impl ConcernService {
             news.position = listed.entries.iter().map(|entry| entry.arrival).fold(news.position, u64::max);
             let cves = Vec::from_iter(listed.entries.iter().filter(is_new).map(|entry| entry.cve.clone()));
             if !cves.is_empty() {
-                for account in self.load_matcher().1.find_by_exploited_product(listed, &products) {
+                for account in self.load_accounts_and_matcher().1.find_by_exploited_product(listed, &products) {
                     news.accounts.entry(account).or_default().extend(cves.iter().cloned());
                 }
             }
@@ -67,7 +67,7 @@ impl ConcernService {
         only: Option<AccountId>,
     ) -> Result<Vec<AccountId>, StoreError> {
         // Nothing to do if no account has assets, or if the object is gone.
-        let (accounts, matcher) = self.load_matcher();
+        let (accounts, matcher) = self.load_accounts_and_matcher();
         let reader = self.operator_reader();
         if matcher.is_empty() {
             return Ok(Vec::new());
@@ -122,12 +122,12 @@ fn has_new_match_for(
     current: &mut ObjectViewCache<'_>,
     previous: Option<&mut ObjectViewCache<'_>>,
 ) -> Result<bool, StoreError> {
-    let reasons = current.match_as_account(account)?;
+    let reasons = current.find_matches_visible_to_account(account)?;
     if reasons.is_empty() {
         return Ok(false);
     }
     let previous_reasons = match previous {
-        Some(previous) => previous.match_as_account(account)?,
+        Some(previous) => previous.find_matches_visible_to_account(account)?,
         None => Vec::new(),
     };
     Ok(has_new_fact(&reasons, &previous_reasons))

@@ -59,7 +59,7 @@ impl ProductPreview {
     }
 
     /// Counts an advisory if it mentions `product`. Breaks at the first one beyond the limit.
-    fn count_advisory(&mut self, advisory: &Advisory, product: &RegisteredProduct) -> ControlFlow<()> {
+    fn tally_advisory_up_to_limit(&mut self, advisory: &Advisory, product: &RegisteredProduct) -> ControlFlow<()> {
         if !advisory.mentions_product(product) {
             return ControlFlow::Continue(());
         }
@@ -73,14 +73,14 @@ impl ProductPreview {
             Some(reason) => {
                 self.advisories += 1;
                 self.affected += usize::from(reason.status == AssetMatchStatus::Affected);
-                self.add_name(&reason.value);
+                self.add_example_name(&reason.value);
             }
             None => self.unaffected += 1,
         }
         ControlFlow::Continue(())
     }
 
-    fn add_name(&mut self, name: &str) {
+    fn add_example_name(&mut self, name: &str) {
         if self.names.len() < NAMES_MAX && !self.names.iter().any(|known| known == name) {
             self.names.push(name.to_owned());
         }
@@ -138,7 +138,7 @@ impl ConcernService {
                 Asset::read(AssetKind::Product, text).map_err(|error| ServiceError::usage_error(error.to_string()))?;
             let mut preview = ProductPreview { product: asset.to_string(), ..ProductPreview::default() };
             if let Some(product) = RegisteredProduct::parse(&preview.product) {
-                self.count_matches(reader, &exploited, &product, &mut preview)?;
+                self.add_matches_to_preview(reader, &exploited, &product, &mut preview)?;
                 if preview.is_unknown() {
                     preview.suggestions = self.suggest_similar_names(reader, &exploited, &product)?;
                 }
@@ -149,7 +149,7 @@ impl ConcernService {
     }
 
     /// Counts the advisories and the exploited vulnerabilities that match `product` into its `preview`.
-    fn count_matches(
+    fn add_matches_to_preview(
         &self,
         reader: &Reader<'_>,
         exploited: &ExploitedProducts,
@@ -157,11 +157,11 @@ impl ConcernService {
         preview: &mut ProductPreview,
     ) -> Result<(), StoreError> {
         let terms = build_product_terms(std::slice::from_ref(product));
-        self.visit_advisories(reader, exploited, terms, |advisory| preview.count_advisory(advisory, product))?;
+        self.visit_advisories(reader, exploited, terms, |advisory| preview.tally_advisory_up_to_limit(advisory, product))?;
 
         for listed in exploited.find_matching(product) {
             preview.exploited += listed.entries.len();
-            preview.add_name(&listed.label);
+            preview.add_example_name(&listed.label);
         }
         Ok(())
     }
@@ -179,13 +179,13 @@ impl ConcernService {
         // A misspelt word often begins correctly, so gather the advisories that have a word with the same
         // beginning.
         for word in product.words().filter(|word| word.len() > 1).take(NEAR_WORDS_MAX) {
-            self.collect_names_near_word(reader, exploited, word, &mut names)?;
+            self.collect_names_by_word_prefix(reader, exploited, word, &mut names)?;
         }
         Ok(select_most_similar(product, names))
     }
 
     /// Adds to `names` the products of the advisories that have a word that begins like `word`.
-    fn collect_names_near_word(
+    fn collect_names_by_word_prefix(
         &self,
         reader: &Reader<'_>,
         exploited: &ExploitedProducts,

@@ -75,7 +75,7 @@ impl ConcernService {
     }
 
     /// Returns the current accounts and their matcher, which is rebuilt whenever the accounts have changed.
-    pub(crate) fn load_matcher(&self) -> (Arc<AccountIndex>, Arc<AssetMatcher>) {
+    pub(crate) fn load_accounts_and_matcher(&self) -> (Arc<AccountIndex>, Arc<AssetMatcher>) {
         let mut cache = self.matcher.lock();
         let accounts = self.accounts.snapshot();
         if !cache.0.ptr_eq(&Arc::downgrade(&accounts)) {

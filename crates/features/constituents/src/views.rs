@@ -117,7 +117,7 @@ impl<'a> ObjectViewCache<'a> {
 
     /// Returns the matches that the account may read itself. Filtering by assets never hides a unit about the account's own hosts,
     /// but can hide a whole object of telemetry or victim data. Only such objects are checked again with the account's `Reader`.
-    pub(crate) fn match_as_account(&mut self, account: &Account) -> Result<Reasons, StoreError> {
+    pub(crate) fn find_matches_visible_to_account(&mut self, account: &Account) -> Result<Reasons, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
         let principal = account.principal();
         let mut reasons = self.match_assets(&principal, OUTPUT, assets)?;
@@ -136,7 +136,7 @@ impl<'a> ObjectViewCache<'a> {
         if self.is_current {
             Ok(reader.resolve_visibility(self.handle)?.grant())
         } else {
-            reader.decide_uncached(self.handle)
+            reader.decide_grant_uncached(self.handle)
         }
     }
 
@@ -164,20 +164,20 @@ impl<'a> ObjectViewCache<'a> {
     /// Caches the index of what `reader` sees, and returns its key. `None` if the object is hidden, or in a format that
     /// is not matched.
     fn cache_asset_index(&mut self, reader: &Reader<'_>) -> Result<Option<u64>, StoreError> {
-        if !self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers(format)) {
+        if !self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers_media_type(format)) {
             return Ok(None);
         }
         let Some(grant) = self.find_grant(reader)? else { return Ok(None) };
 
         let digest = grant.digest();
         if !self.subjects.contains_key(&digest) {
-            let subjects = self.build_asset_index(reader, &grant)?;
+            let subjects = self.get_or_build_asset_index(reader, &grant)?;
             self.subjects.insert(digest, subjects.unwrap_or_default());
         }
         Ok(Some(digest))
     }
 
-    fn build_asset_index(
+    fn get_or_build_asset_index(
         &self,
         reader: &Reader<'_>,
         grant: &ReadGrant,

@@ -51,14 +51,14 @@ pub fn format_growth_warning(status: &SourceStatus) -> String {
 }
 
 pub(crate) fn routes(lists: Arc<BlockLists>) -> Router {
-    Router::new().route(ROUTE, get(handle_status).post(handle_decision)).with_state(lists)
+    Router::new().route(ROUTE, get(serve_block_list_status).post(apply_and_log_decision)).with_state(lists)
 }
 
-async fn handle_status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStatus> {
-    Ok(Json(block_in_place(|| lists.status())?))
+async fn serve_block_list_status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStatus> {
+    Ok(Json(block_in_place(|| lists.refresh_and_report_status())?))
 }
 
-async fn handle_decision(
+async fn apply_and_log_decision(
     State(lists): State<Arc<BlockLists>>,
     Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,

@@ -44,7 +44,7 @@ fn list_visible_files(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError>
     for kind in KINDS {
         for listed in reader.list(&Query { format: Some(kind.media_type().to_owned()), ..Query::default() }) {
             let VisibleObject { handle, grant } = listed?;
-            let title = reader.describe(&handle, &grant)?.title.map(str::to_owned);
+            let title = reader.describe_and_log_red_read(&handle, &grant)?.title.map(str::to_owned);
             let uuid = handle.object.uuid.hyphenated();
             files.push(ListedFile { uuid, version: handle.object.version.0, format: kind.name(), title });
         }

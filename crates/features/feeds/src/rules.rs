@@ -153,7 +153,7 @@ fn render_rule_set(
         RuleSetWriter { set: &mut set, included, omissions_named: 0, text: String::new(), strictest: Tlp::Clear };
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
         let origin = membership.roster.hub(&handle.origin).map_or(FORMER_MEMBER, |hub| hub.country.as_str());
-        writer.add_object(reader, handle, kind, origin, ceiling)?;
+        writer.append_visible_rules(reader, handle, kind, origin, ceiling)?;
     }
 
     Ok((writer.text, writer.strictest))
@@ -173,7 +173,7 @@ impl RuleSetWriter<'_> {
     /// Appends the detection rules of one file to the merged rule set. `handle` refers to the stored file, and
     /// `origin` is the country that published it. A file that was not selected to fit the size limit is replaced by
     /// a comment that names it, so that the user can see what is missing.
-    fn add_file(
+    fn append_rules_or_omission_note(
         &mut self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
@@ -206,7 +206,7 @@ impl RuleSetWriter<'_> {
     }
 
     /// Appends as much of an object's rule file as the reader may see up to the label `ceiling`.
-    fn add_object(
+    fn append_visible_rules(
         &mut self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
@@ -217,7 +217,7 @@ impl RuleSetWriter<'_> {
         let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
         let Some(variants) = variants else { return Ok(()) };
         let Some((_, file)) = variants.find_largest_within_ceiling(ceiling) else { return Ok(()) };
-        self.add_file(reader, handle, origin, file)
+        self.append_rules_or_omission_note(reader, handle, origin, file)
     }
 }
 

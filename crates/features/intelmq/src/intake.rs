@@ -220,7 +220,7 @@ impl EventIntake {
         receipt: &mut SubmitEventsResponse,
     ) -> Result<BTreeMap<BatchGroupKey, Vec<PostedIntelMqEvent>>, HttpError> {
         let unreadable = |error| HttpError::bad_request(format!("The body cannot be read: {error}."));
-        let routable_countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
+        let routable_countries = if route_victims { self.list_other_active_countries() } else { BTreeSet::new() };
         let text = decode(body, BODY_BYTES_MAX).map_err(unreadable)?;
 
         // Number the events, so that the receipt can point to the invalid ones.
@@ -249,7 +249,7 @@ impl EventIntake {
     }
 
     /// The countries with an active hub, besides this hub's.
-    fn other_countries(&self) -> BTreeSet<Country> {
+    fn list_other_active_countries(&self) -> BTreeSet<Country> {
         let membership = self.hub.membership();
         let own = membership.roster.hub(&self.hub.id()).map(|hub| hub.country);
         let active = membership.roster.hubs().iter().filter(|hub| membership.may_receive(&hub.id));

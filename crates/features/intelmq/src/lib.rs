@@ -58,15 +58,15 @@ impl IntelMqGateway {
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
-        intake_routes().into_openapi().merge_from(collector_routes().into_openapi())
+        build_intake_routes().into_openapi().merge_from(build_collector_routes().into_openapi())
     }
 }
 
-fn intake_routes() -> OpenApiRouter<Arc<EventIntake>> {
+fn build_intake_routes() -> OpenApiRouter<Arc<EventIntake>> {
     OpenApiRouter::new().routes(routes!(intake::accept_posted_events))
 }
 
-fn collector_routes() -> OpenApiRouter<GatewayContext> {
+fn build_collector_routes() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new().routes(routes!(collect::serve_events_page))
 }
 
@@ -82,7 +82,7 @@ impl GatewayData for IntelMqGateway {
 
 impl HubFeature for IntelMqGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        intake_routes().with_state(self.intake.clone()).merge(collector_routes().with_state(self.context.clone()))
+        build_intake_routes().with_state(self.intake.clone()).merge(build_collector_routes().with_state(self.context.clone()))
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

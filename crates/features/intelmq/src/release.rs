@@ -46,7 +46,7 @@ impl SpoolPublisher {
     /// Processes one batch. Returns `false` if none is due.
     pub(crate) async fn publish_next_batch(&self) -> bool {
         let mut state = self.state.lock().await;
-        let (number, seal) = match block_in_place(|| self.select_next_batch(&mut state)) {
+        let (number, seal) = match block_in_place(|| self.resume_or_seal_batch(&mut state)) {
             Ok(Some(next)) => next,
             Ok(None) => return false,
             Err(error) => {
@@ -78,7 +78,7 @@ impl SpoolPublisher {
         self.spool.search_or_erase_events(needle, visit)
     }
 
-    fn select_next_batch(
+    fn resume_or_seal_batch(
         &self,
         state: &mut SpoolPublisherState,
     ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
@@ -89,7 +89,7 @@ impl SpoolPublisher {
         match self.spool.list_sealed_batches()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
             Some(unfinished) => Ok(Some(unfinished)),
             None => self.spool.seal_next_batch(now, |all| {
-                schedule.choose_due_group(all.into_iter().filter(|one| may_try(one.group)), now)
+                schedule.choose_group_and_spend_token(all.into_iter().filter(|one| may_try(one.group)), now)
             }),
         }
     }
@@ -100,7 +100,7 @@ impl SpoolPublisher {
     pub(crate) async fn publish_or_submit_batch(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
         // The hub may have stopped after publishing the batch, but before removing it from the queue on disk (the
         // spool).
-        if block_in_place(|| self.is_already_published(seal))? {
+        if block_in_place(|| self.is_published_or_held(seal))? {
             return Ok(());
         }
 
@@ -110,7 +110,7 @@ impl SpoolPublisher {
         }
 
         // Combine the events into one document, and free their memory before the slow steps.
-        let batch = describe_batch(seal);
+        let batch = build_batch_metadata(seal);
         let document = Arc::new(batch.write(&events).into_bytes());
         drop(events);
 
@@ -155,7 +155,7 @@ impl SpoolPublisher {
         publisher.check_ready().map_err(ServiceError::retryable_error)?;
 
         let addressing =
-            batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.address_to_country(country))?;
+            batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.build_country_addressing(country))?;
         let media_type = Some(INTELMQ_MEDIA_TYPE.to_owned());
         let parameters = PublishParameters { addressing, media_type, ..PublishParameters::default() };
 
@@ -168,7 +168,7 @@ impl SpoolPublisher {
         Ok(block_in_place(|| reader.record_access(AccessAction::Published, &batch.uuid))?)
     }
 
-    fn address_to_country(&self, country: Country) -> Result<Addressing, ServiceError> {
+    fn build_country_addressing(&self, country: Country) -> Result<Addressing, ServiceError> {
         let membership = self.context.hub.membership();
         let me = self.context.hub.id();
         let hubs = membership.roster.hubs().iter().filter(|hub| hub.country == country).map(|hub| hub.id);
@@ -181,11 +181,11 @@ impl SpoolPublisher {
     }
 
     /// Whether the batch was already published, which happens if the hub stopped before removing it.
-    fn is_already_published(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
+    fn is_published_or_held(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
         let held = publisher.list_held().map_err(ServiceError::internal)?;
         let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
-        Ok(seal.is_delivered || is_held || !publisher.known_versions(&seal.uuid)?.is_empty())
+        Ok(seal.is_delivered || is_held || !publisher.list_known_versions(&seal.uuid)?.is_empty())
     }
 
     /// Returns the account with its current permissions, or a placeholder without any if it was removed.
@@ -197,7 +197,7 @@ impl SpoolPublisher {
 }
 
 /// Builds the metadata with which a sealed batch is published.
-fn describe_batch(seal: &SealedEventBatch) -> Batch {
+fn build_batch_metadata(seal: &SealedEventBatch) -> Batch {
     let BatchGroupKey { feed, notify, .. } = seal.group.clone();
     // TLP:AMBER lets the receiving hub pass the notification on to the victim.
     let default_tlp = notify.map(|_| Tlp::Amber);

@@ -22,7 +22,7 @@ pub(crate) struct BatchScheduler(BTreeMap<AccountId, u64>);
 
 impl BatchScheduler {
     /// Picks the group of events that has waited longest among those due for publishing.
-    pub(crate) fn choose_due_group<'a>(
+    pub(crate) fn choose_group_and_spend_token<'a>(
         &mut self,
         waiting: impl Iterator<Item = WaitingGroup<'a>>,
         UnixSeconds(now): UnixSeconds,
@@ -73,7 +73,7 @@ mod tests {
         for now in 0..86_400 {
             let waiting =
                 since.iter().map(|(group, since)| WaitingGroup { group, since: UnixSeconds(*since), is_full: false });
-            if let Some(chosen) = schedule.choose_due_group(waiting, UnixSeconds(now)) {
+            if let Some(chosen) = schedule.choose_group_and_spend_token(waiting, UnixSeconds(now)) {
                 longest = longest.max(now - since.insert(chosen, now).unwrap());
                 batches += 1;
             }

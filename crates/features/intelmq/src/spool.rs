@@ -153,7 +153,7 @@ impl Spool {
     ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
         let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
 
-        let chunks = open.next_batch();
+        let chunks = open.select_chunks_for_batch();
         let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
         let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
         let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
@@ -168,7 +168,7 @@ impl Spool {
     pub(crate) fn load_events(&self, seal: &SealedEventBatch) -> Result<String, StoreError> {
         let mut texts = Vec::with_capacity(seal.chunks.len());
         for number in &seal.chunks {
-            texts.extend(self.stored.document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
+            texts.extend(self.stored.read_document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
         }
         if texts.len() < seal.chunks.len() {
             let account = seal.group.account.to_string();
@@ -199,9 +199,9 @@ impl Spool {
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
-        for (number, bytes) in self.stored.entries()? {
+        for (number, bytes) in self.stored.load_entries()? {
             let Ok(SpoolRecord::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
-            let Some(text) = self.stored.document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
+            let Some(text) = self.stored.read_document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
 
             let item = SubjectDataItem::new("spooled IntelMQ events", number.0, None).with_rest_kept(chunk.events > 1);
             let should_erase = visit(item)?;
@@ -247,7 +247,7 @@ impl Spool {
     fn load_index(&self) -> Result<SpoolIndex, StoreError> {
         let mut index = SpoolIndex::default();
         let mut chunks = BTreeMap::new();
-        for (number, bytes) in self.stored.entries()? {
+        for (number, bytes) in self.stored.load_entries()? {
             match codec::decode(&bytes, ENTRY_BYTES_MAX) {
                 Ok(SpoolRecord::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
                 // A batch is recorded after its chunks, so they are all in `chunks` by now.
@@ -318,7 +318,7 @@ impl SpoolIndex {
 
 impl UnsealedChunks {
     /// The oldest chunks that fit in one batch; at least one.
-    fn next_batch(&self) -> Vec<u64> {
+    fn select_chunks_for_batch(&self) -> Vec<u64> {
         let mut events = 0;
         let mut bytes = 0;
         let fitting = self.chunks.iter().take_while(|(_, chunk)| {
@@ -369,6 +369,6 @@ mod tests {
     #[test]
     fn a_batch_takes_the_oldest_chunks_that_fit() {
         let index = index([4_000, 6_000, 1].map(|events| chunk("a", 0, events, 1)));
-        assert_eq!(index.open.values().map(UnsealedChunks::next_batch).collect::<Vec<_>>(), [[0, 1]]);
+        assert_eq!(index.open.values().map(UnsealedChunks::select_chunks_for_batch).collect::<Vec<_>>(), [[0, 1]]);
     }
 }

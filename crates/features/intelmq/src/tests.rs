@@ -140,8 +140,8 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     assert_eq!(ports(&hub.get("").await), [1, 2, 3]);
     let storage = &hub.test.context.storage;
     assert!(
-        storage.queue(Dataset::IntelMqSpool).entries().unwrap().is_empty()
-            && storage.queue(Dataset::Submissions).entries().unwrap().is_empty()
+        storage.queue(Dataset::IntelMqSpool).load_entries().unwrap().is_empty()
+            && storage.queue(Dataset::Submissions).load_entries().unwrap().is_empty()
     );
 }
 
@@ -178,7 +178,7 @@ async fn a_contributors_events_wait_for_an_operator() {
     assert_eq!(hub.get("").await.text(), "");
     let GatewayContext { submissions, storage, .. } = &hub.test.context;
     let [(number, _)] = &submissions.list_pending().unwrap()[..] else { panic!("one batch must wait") };
-    assert_eq!(storage.contribution_queue().entries().unwrap(), [], "MISP's queue must not see it");
+    assert_eq!(storage.contribution_queue().load_entries().unwrap(), [], "MISP's queue must not see it");
     submissions.publish(Some(1), *number, PublishQuery::default()).await.unwrap();
     assert_eq!((ports(&hub.get("").await), submissions.list_pending().unwrap().len()), (vec![1], 0));
 }
@@ -297,9 +297,9 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
         objects: Vec::new(),
         items,
     };
-    assert!(cresset_tasks::block_in_place(|| subjects.erase(&erase, 1_001)).unwrap().items[0].keeps_rest);
+    assert!(cresset_tasks::block_in_place(|| subjects.erase_or_correct_value(&erase, 1_001)).unwrap().items[0].keeps_rest);
     let [(number, _)] = submissions.list_pending().unwrap().try_into().unwrap();
-    let rest = String::from_utf8(submissions.document(number).unwrap()).unwrap();
+    let rest = String::from_utf8(submissions.read_document(number).unwrap()).unwrap();
     assert!(rest.matches("source.port").count() == 199 && !rest.contains("113.77"));
     assert!(submissions.publish(Some(1_001), number, Default::default()).await.unwrap().1.is_some());
 
@@ -320,7 +320,7 @@ async fn an_erasure_takes_only_the_subjects_events_out_of_the_spool() {
             found += 1;
             Ok(removes)
         };
-        cresset_tasks::block_in_place(|| hub.gateway.search(&needle, &mut visit)).unwrap();
+        cresset_tasks::block_in_place(|| hub.gateway.search_and_erase_selected(&needle, &mut visit)).unwrap();
     }
     assert_eq!(found, 2);
     hub.release().await;

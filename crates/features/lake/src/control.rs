@@ -19,14 +19,14 @@ pub(crate) struct LakeList {
 }
 
 pub(crate) fn routes(lakes: Arc<LakeService>) -> Router {
-    Router::new().route("/v1/lake", get(handle_list)).route("/v1/lake/export", post(handle_export)).with_state(lakes)
+    Router::new().route("/v1/lake", get(list_lakes)).route("/v1/lake/export", post(export_lake)).with_state(lakes)
 }
 
-async fn handle_list(State(lakes): State<Arc<LakeService>>) -> Json<LakeList> {
+async fn list_lakes(State(lakes): State<Arc<LakeService>>) -> Json<LakeList> {
     Json(LakeList { lakes: lakes.status() })
 }
 
-async fn handle_export(State(lakes): State<Arc<LakeService>>, body: Body) -> ApiResult<LakeSummary> {
+async fn export_lake(State(lakes): State<Arc<LakeService>>, body: Body) -> ApiResult<LakeSummary> {
     let request: ExportRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(run_blocking(move || lakes.export(&request)).await?))
 }

@@ -53,7 +53,7 @@ impl Diagnostic for LakeError {
             Self::Outbound(error) => error.problem(),
             Self::S3 { method, status, code, .. } => Problem {
                 message: format!("the S3 server returned {status} {code} for {method}"),
-                hint: s3_hint(*status, code).map(str::to_owned),
+                hint: suggest_s3_remedy(*status, code).map(str::to_owned),
             },
             Self::NotS3 => Problem::hinted(
                 "the server's response is not that of an S3 bucket",
@@ -67,7 +67,7 @@ impl Diagnostic for LakeError {
             // The location cannot be used, or holds data that is not this export's.
             Self::File { path, cause } => Problem {
                 message: format!("cannot use `{}`: {cause}", path.display()),
-                hint: file_hint(cause).map(str::to_owned),
+                hint: suggest_file_remedy(cause).map(str::to_owned),
             },
             Self::Foreign(what) => {
                 Problem::hinted(format!("the export location already holds {what}"), "empty it, or choose another one")
@@ -111,7 +111,7 @@ impl From<LakeError> for ServiceError {
     }
 }
 
-fn s3_hint(status: u16, code: &str) -> Option<&'static str> {
+fn suggest_s3_remedy(status: u16, code: &str) -> Option<&'static str> {
     Some(match (status, code) {
         (_, "InvalidAccessKeyId") => "the server does not know `access_key`",
         (_, "SignatureDoesNotMatch") => "check the secret in `key_file`, and `region`",
@@ -125,7 +125,7 @@ fn s3_hint(status: u16, code: &str) -> Option<&'static str> {
     })
 }
 
-fn file_hint(cause: &io::Error) -> Option<&'static str> {
+fn suggest_file_remedy(cause: &io::Error) -> Option<&'static str> {
     matches!(cause.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem)
         .then_some("the hub writes the files itself; under systemd, use /var/spool/cresset or extend ReadWritePaths")
 }

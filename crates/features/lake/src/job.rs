@@ -62,7 +62,7 @@ pub(crate) struct LakeConnector {
 
 impl Connector for LakeConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        match block_in_place(|| self.job.update(&self.stop)) {
+        match block_in_place(|| self.job.update_lake(&self.stop)) {
             Ok(()) => Ok(StepProgress::Idle),
             Err(LakeError::Outdated) => Ok(StepProgress::Postponed(RESTART_PAUSE)),
             Err(_) if self.stop.is_cancelled() => Ok(StepProgress::Postponed(RESTART_PAUSE)),
@@ -111,7 +111,7 @@ impl LakeJob {
     }
 
     /// Runs one update. Blocking.
-    pub(crate) fn update(&self, stop: &CancellationToken) -> Result<(), LakeError> {
+    pub(crate) fn update_lake(&self, stop: &CancellationToken) -> Result<(), LakeError> {
         let summary = match self.config.content {
             LakeContent::Log => self.update_log_export(stop)?,
             LakeContent::Tables | LakeContent::Training => self.update_tables(stop)?,
@@ -126,14 +126,14 @@ impl LakeJob {
         self.handle.set_backlog(signed.saturating_sub(self.load_position()?.parse().unwrap_or(0)));
         self.config.validate(&self.others)?;
         let summary = static_log::export_log(&self.log, &*self.config.open_target(stop)?, stop)?;
-        self.set_position(&summary.rows.get(static_log::LEAVES).unwrap_or(&0).to_string())?;
+        self.save_position_if_changed(&summary.rows.get(static_log::LEAVES).unwrap_or(&0).to_string())?;
         Ok(summary)
     }
 
     fn update_tables(&self, stop: &CancellationToken) -> Result<LakeSummary, LakeError> {
         let mut cache = self.cache.lock();
         let access = &self.context.access;
-        let head = self.count_backlog(&mut cache, stop)?;
+        let head = self.update_backlog_and_find_head(&mut cache, stop)?;
         self.config.validate(&self.others)?;
 
         let exporter = LakeExporter {
@@ -149,12 +149,12 @@ impl LakeJob {
         let summary = exporter.export_changes(&mut cache.memory, head)?;
 
         cache.counted = Some((head, 0));
-        self.set_position(&access.encode_cursor(head)?)?;
+        self.save_position_if_changed(&access.encode_cursor(head)?)?;
         Ok(summary)
     }
 
     /// Incrementally counts the changes since the last successful update. Returns the feed position after them.
-    fn count_backlog(&self, cache: &mut LakeJobCache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
+    fn update_backlog_and_find_head(&self, cache: &mut LakeJobCache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
         let access = &self.context.access;
         let (mut after, mut count) = match cache.counted {
             Some(counted) => counted,
@@ -178,7 +178,7 @@ impl LakeJob {
         Ok(self.positions.get(&self.config.name)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default())
     }
 
-    fn set_position(&self, position: &str) -> Result<(), StoreError> {
+    fn save_position_if_changed(&self, position: &str) -> Result<(), StoreError> {
         if self.load_position()? == position {
             Ok(())
         } else {

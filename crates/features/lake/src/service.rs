@@ -43,7 +43,7 @@ pub struct ExportRequest {
 }
 
 impl LakeService {
-    /// Creates the service, which writes nothing until [`run`](cresset_gateway::HubFeature::run). An invalid section is reported as
+    /// Creates the service, which writes nothing until [`run`](cresset_gateway::HubFeature::run_background_work). An invalid section is reported as
     /// a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
         Self::with_part_weight(context, log, configs, PART_WEIGHT)

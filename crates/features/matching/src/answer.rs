@@ -46,7 +46,7 @@ impl MatchingService {
             tracing::info!(query = %id.hyphenated(), by, approves, "an operator decided on a match query");
 
             // On failure the decision stays stored, and the background task retries the reply.
-            if let Err(error) = matching.process_query(&handle) {
+            if let Err(error) = matching.reply_to_query_if_due(&handle) {
                 tracing::warn!(query = %id.hyphenated(), %error, "cannot reply to a match query yet");
             }
 
@@ -76,7 +76,7 @@ impl MatchingService {
     ///
     /// A query asks whether this hub knows some values, which are blinded so that it cannot read them. Each hub has a
     /// daily quota of values, and an operator may have to approve the answer.
-    pub(crate) fn process_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
+    pub(crate) fn reply_to_query_if_due(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         // Retry later: the querying hub may take part according to a roster that this hub does not have yet.
         if !self.is_participant(&handle.origin) {
             return Ok(false);
@@ -185,7 +185,7 @@ impl MatchingService {
         let Some(config) = &self.config else { return Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)) };
 
         // A hub that is not a recipient of the current offer waits if it will get the next one.
-        let Some((offered, key)) = self.current_offer()?.filter(|(offer, _)| offer.recipients.contains(&query.hub))
+        let Some((offered, key)) = self.load_live_offer_and_key()?.filter(|(offer, _)| offer.recipients.contains(&query.hub))
         else {
             return self.choose_action_without_offer(asker);
         };
@@ -222,7 +222,7 @@ impl MatchingService {
 
     /// Makes `asker` wait if it will get the next offer, and refuses it otherwise.
     fn choose_action_without_offer(&self, asker: &HubId) -> Result<ReplyAction, ServiceError> {
-        match self.offer_recipients() {
+        match self.plan_offer_recipients() {
             Ok(recipients) if recipients.contains(asker) => Ok(ReplyAction::Wait),
             Err(error) if error.kind != ErrorKind::Invalid => Err(error),
             _ => Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)),
@@ -240,8 +240,8 @@ impl MatchingService {
         if let Err(error) = outgoing.require_recipients() {
             return self.close_query(query, Some(error.message));
         }
-        self.records.apply(vec![to_write_change(&query)?, to_write_change(usage)?])?;
-        self.release(outgoing)?;
+        self.records.commit_changes(vec![to_write_change(&query)?, to_write_change(usage)?])?;
+        self.publish_planned_object(outgoing)?;
         self.close_query(query, None)
     }
 
@@ -250,7 +250,7 @@ impl MatchingService {
     }
 
     fn has_replied(&self, query: &ReceivedQueryRecord) -> Result<bool, ServiceError> {
-        Ok(!self.publisher.known_versions(&ObjectUuid(query.reply))?.is_empty())
+        Ok(!self.publisher.list_known_versions(&ObjectUuid(query.reply))?.is_empty())
     }
 
     fn load_received_query(&self, handle: &ObjectHandle) -> Result<Option<ReceivedQueryRecord>, ServiceError> {

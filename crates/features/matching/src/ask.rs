@@ -30,7 +30,7 @@ impl MatchingService {
     /// The query asks other hubs, the holders, whether they know these values, without showing them. Returns its id.
     fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
         let question = parse_question(form)?;
-        let holders = self.resolve_holders(&form.to)?;
+        let holders = self.resolve_hubs_to_query(&form.to)?;
         self.check_can_publish()?;
 
         // Blind each value, which masks it with randomness from `seed`. Pad the query to one of a few fixed sizes,
@@ -61,14 +61,14 @@ impl MatchingService {
         // Store the record before sending, because a response can arrive within milliseconds. If sending fails,
         // destroy it again with its secrets.
         self.records.put(&record)?;
-        if let Err(error) = self.release(outgoing) {
+        if let Err(error) = self.publish_planned_object(outgoing) {
             self.destroy_query(&record)?;
             return Err(error);
         }
         Ok(id)
     }
 
-    fn resolve_holders(&self, names: &[String]) -> Result<BTreeSet<HubId>, ServiceError> {
+    fn resolve_hubs_to_query(&self, names: &[String]) -> Result<BTreeSet<HubId>, ServiceError> {
         let others = self.list_other_participants()?;
         if names.is_empty() {
             return Ok(others);
@@ -91,7 +91,7 @@ impl MatchingService {
     /// Destroys a query's values, blinding factors and results.
     pub(crate) fn destroy_query(&self, query: &SentQuery) -> Result<(), ServiceError> {
         self.secrets.destroy(&[query.question, query.blinds])?;
-        self.records.apply(vec![to_delete_change(query)])
+        self.records.commit_changes(vec![to_delete_change(query)])
     }
 
     /// Returns the query's values and reason, or `None` if they are destroyed or expired.
@@ -104,7 +104,7 @@ impl MatchingService {
     }
 
     /// Records an answer or refusal and returns whether the outcome is final. Only a hub's first reply counts.
-    pub(crate) fn process_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
+    pub(crate) fn evaluate_and_record_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         let Some(MatchMessage { body, .. }) = self.open_message(handle)? else { return Ok(true) };
         let (MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }) = &body else { return Ok(true) };
 

@@ -42,15 +42,15 @@ enum MatchingTask {
 impl Connector for MatchingTask {
     async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match self {
-            Self::Offer(matching) => match block_in_place(|| matching.rebuild_offer_if_needed(false)) {
+            Self::Offer(matching) => match block_in_place(|| matching.refresh_or_destroy_offer(false)) {
                 Ok(offered) => {
-                    matching.offer_health.set_item_problem(offered.and_then(|it| matching.offer_problem(&it)))
+                    matching.offer_health.set_item_problem(offered.and_then(|it| matching.find_offer_problem(&it)))
                 }
                 Err(_) if matching.stop.is_cancelled() => {}
                 Err(error) => return Err(error.into()),
             },
             Self::Messages(matching, inbox) => {
-                block_in_place(|| matching.process_messages(inbox, trigger == StepTrigger::Schedule))?;
+                block_in_place(|| matching.purge_expired_and_process_inbox(inbox, trigger == StepTrigger::Schedule))?;
             }
         }
         Ok(StepProgress::Idle)
@@ -135,7 +135,7 @@ impl MatchingService {
     }
 
     /// Processes new messages. Postponed messages are retried if `retry_postponed` is set or any new message has arrived.
-    pub(crate) fn process_messages(&self, inbox: &mut Inbox, retry_postponed: bool) -> Result<(), ServiceError> {
+    pub(crate) fn purge_expired_and_process_inbox(&self, inbox: &mut Inbox, retry_postponed: bool) -> Result<(), ServiceError> {
         let now = self.now();
         if inbox.last_sweep.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
             self.destroy_expired_data(now)?;
@@ -161,7 +161,7 @@ impl MatchingService {
             if self.stop.is_cancelled() {
                 return true;
             }
-            match self.process_message(id) {
+            match self.dispatch_query_or_reply(id) {
                 Ok(is_finished) => !is_finished,
                 Err(error) => {
                     problem = Some(error.problem());
@@ -197,11 +197,11 @@ impl MatchingService {
     }
 
     /// Returns whether the message is fully processed.
-    fn process_message(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn dispatch_query_or_reply(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         match self.message_reader().current_handle(id)?.filter(|handle| handle.origin != self.hub.id()) {
-            Some(handle) if is_of_kind(&handle, "query") => self.process_query(&handle),
+            Some(handle) if is_of_kind(&handle, "query") => self.reply_to_query_if_due(&handle),
             // Offers are only opened when an answer refers to them.
-            Some(handle) if !is_of_kind(&handle, "offer") => self.process_reply(&handle),
+            Some(handle) if !is_of_kind(&handle, "offer") => self.evaluate_and_record_reply(&handle),
             _ => Ok(true),
         }
     }
@@ -220,6 +220,6 @@ impl MatchingService {
         changes.extend(
             usage.iter().filter(|usage| is_old(usage.day.saturating_mul(SECONDS_PER_DAY))).map(to_delete_change),
         );
-        self.records.apply(changes)
+        self.records.commit_changes(changes)
     }
 }

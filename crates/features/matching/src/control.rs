@@ -42,16 +42,16 @@ type Service = State<Arc<MatchingService>>;
 
 pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
-        .route(ROUTE, get(handle_list).post(handle_submit_query))
+        .route(ROUTE, get(serve_overview).post(handle_submit_query))
         .route(&format!("{ROUTE}/offer"), post(handle_refresh_offer))
-        .route(&format!("{ROUTE}/{{id}}"), get(handle_show))
+        .route(&format!("{ROUTE}/{{id}}"), get(serve_query_results))
         .route(&format!("{ROUTE}/{{id}}/reveal"), post(handle_reveal))
         .route(&format!("{ROUTE}/{{id}}/approve"), post(handle_approve))
         .route(&format!("{ROUTE}/{{id}}/refuse"), post(handle_refuse))
         .with_state(matching)
 }
 
-async fn handle_list(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
+async fn serve_overview(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
     let limit = query.limit.unwrap_or(LIMIT);
     let overview = matching.run_blocking_with_service(move |service| {
         service.build_overview(&service.reader(AlertAuthor::operator().principal()), limit)
@@ -70,7 +70,7 @@ async fn handle_submit_query(
     Ok(Json(matching.wait_for_results(id, wait_s).await?))
 }
 
-async fn handle_show(
+async fn serve_query_results(
     State(matching): Service,
     Path(id): Path<String>,
     Params(query): Params<WaitParams>,

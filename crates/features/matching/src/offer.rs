@@ -34,7 +34,7 @@ impl MatchingService {
                 ServiceError::usage_error("this hub makes no offer")
                     .with_hint("add a [matching] section to the configuration, and restart the hub")
             };
-            let offered = matching.rebuild_offer_if_needed(true)?.ok_or_else(offers_nothing)?;
+            let offered = matching.refresh_or_destroy_offer(true)?.ok_or_else(offers_nothing)?;
             matching.offer_health.wake();
             Ok(matching.describe_own_offer(&offered))
         })
@@ -43,19 +43,19 @@ impl MatchingService {
 
     /// Rebuilds the offer if it is due or `is_forced` is set, and returns the current offer. On failure the old key is still
     /// destroyed, because its offer may contain a value that must no longer match.
-    pub(crate) fn rebuild_offer_if_needed(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
+    pub(crate) fn refresh_or_destroy_offer(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
         let mut candidates = self.offering.lock();
         let offered = self.config.as_ref().map(|config| self.replace_offer_if_due(config, &mut candidates, is_forced));
         if matches!(offered, Some(Ok(_))) {
             self.offer_validated_at.store(self.now(), Ordering::Relaxed);
         } else if let Some(old) = self.records.get::<OfferRecord>("")? {
             self.secrets.destroy(&[old.key])?;
-            self.records.apply(vec![to_delete_change(&old)])?;
+            self.records.commit_changes(vec![to_delete_change(&old)])?;
         }
         offered.transpose()
     }
 
-    pub(crate) fn current_offer(&self) -> Result<Option<(OfferRecord, OprfKey)>, ServiceError> {
+    pub(crate) fn load_live_offer_and_key(&self) -> Result<Option<(OfferRecord, OprfKey)>, ServiceError> {
         let is_live = |offered: &OfferRecord| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
         let Some(offered) = self.records.get::<OfferRecord>("")?.filter(is_live) else { return Ok(None) };
         Ok(self.secrets.load_seed(offered.key)?.map(|seed| (offered, OprfKey::from_seed(&seed))))
@@ -67,13 +67,13 @@ impl MatchingService {
     }
 
     /// The hubs that would receive an offer now. Policy depends only on the marking, so planning an empty offer is enough.
-    pub(crate) fn offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
+    pub(crate) fn plan_offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let empty = MatchBody::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
         self.plan_message(new_id(), empty, self.list_other_participants()?)?.require_recipients()
     }
 
     /// Returns a problem that needs an operator's attention although the offer was sent.
-    pub(crate) fn offer_problem(&self, offered: &OfferRecord) -> Option<Problem> {
+    pub(crate) fn find_offer_problem(&self, offered: &OfferRecord) -> Option<Problem> {
         if offered.is_cut {
             return Some(Problem::hinted(
                 format!("the offer holds only the newest {TAGS_MAX} matchable values"),
@@ -98,9 +98,9 @@ impl MatchingService {
         candidates: &mut MatchableCandidates,
         is_forced: bool,
     ) -> Result<OfferRecord, ServiceError> {
-        let recipients = self.offer_recipients()?;
+        let recipients = self.plan_offer_recipients()?;
         if !is_forced
-            && let Some((offered, _)) = self.current_offer()?
+            && let Some((offered, _)) = self.load_live_offer_and_key()?
             && offered.recipients == to_id_strings(&recipients)
             && (offered.per_day, offered.needs_approval) == (config.per_day, self.needs_approval())
             && !self.is_offer_outdated(config, candidates, &offered)?
@@ -132,7 +132,7 @@ impl MatchingService {
             return Ok(false);
         }
 
-        let sources = self.list_offer_sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
+        let sources = self.refresh_and_list_offer_sources(&self.pin_account_and_create_reader(config.account.as_deref())?, candidates)?;
         let has_changed = self.is_offer_stale_or_gone(offer, &sources)?;
 
         // Sources are listed newest first, so the first shows whether any has arrived since.
@@ -166,8 +166,8 @@ impl MatchingService {
     ) -> Result<OfferRecord, ServiceError> {
         // List the objects whose values may be offered. `newest` and the digest `basis` record this state, so that
         // a later check can tell whether the offer is outdated.
-        let reader = self.offer_reader(config.account.as_deref())?;
-        let sources = self.list_offer_sources(&reader, candidates)?;
+        let reader = self.pin_account_and_create_reader(config.account.as_deref())?;
+        let sources = self.refresh_and_list_offer_sources(&reader, candidates)?;
         let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.digest_offer_inputs(&sources, newest);
@@ -220,7 +220,7 @@ impl MatchingService {
     /// Sends an offer. Its record is stored first, so that every sent offer has a key.
     fn send_offer(&self, mut record: OfferRecord, outgoing: OutgoingMatchObject) -> Result<OfferRecord, ServiceError> {
         self.records.put(&record)?;
-        self.release(outgoing)?;
+        self.publish_planned_object(outgoing)?;
         record.is_sent = true;
         self.records.put(&record)?;
         tracing::info!(offer = record.id, size = record.size, "sent a new offer for private matching");

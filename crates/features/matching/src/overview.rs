@@ -29,7 +29,7 @@ impl MatchingService {
         Ok(MatchingOverview {
             takes_part: self.is_participant(&self.hub.id()),
             offers: self.config.is_some(),
-            offer: self.current_offer()?.map(|(offered, _)| self.describe_own_offer(&offered)),
+            offer: self.load_live_offer_and_key()?.map(|(offered, _)| self.describe_own_offer(&offered)),
             hubs,
             queries: self.list_sent_queries(limit)?,
             received: received.iter().take(limit).map(|query| self.describe_received_query(query)).collect(),

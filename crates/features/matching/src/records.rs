@@ -189,11 +189,11 @@ impl MatchRecordStore {
     }
 
     pub(crate) fn put(&self, record: &impl Record) -> Result<(), ServiceError> {
-        self.apply(vec![to_write_change(record)?])
+        self.commit_changes(vec![to_write_change(record)?])
     }
 
     /// Applies the changes atomically.
-    pub(crate) fn apply(&self, changes: Vec<RecordChange>) -> Result<(), ServiceError> {
+    pub(crate) fn commit_changes(&self, changes: Vec<RecordChange>) -> Result<(), ServiceError> {
         if changes.is_empty() { Ok(()) } else { Ok(self.0.commit_changes(changes)?) }
     }
 }

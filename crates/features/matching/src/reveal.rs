@@ -125,7 +125,7 @@ impl MatchingService {
         let document = build_reveal_event(&object, value, self.now());
         let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;
         outgoing.require_recipients()?;
-        self.release(outgoing)?;
+        self.publish_planned_object(outgoing)?;
         Ok(object)
     }
 
@@ -167,7 +167,7 @@ pub fn find_local_matches(
     reader: &Reader<'_>,
     about: &ObjectUuid,
 ) -> Result<Option<LocalMatches>, ServiceError> {
-    let reader = reader.for_related_objects().for_unmarked_output();
+    let reader = reader.without_red_or_authorship().for_unmarked_output();
     let Some(handle) = reader.current_handle(about)? else { return Ok(None) };
     if handle.origin == own_hub || !handle.has_purpose(REVEAL_PURPOSE) {
         return Ok(None);
@@ -190,7 +190,7 @@ fn list_own_objects(reader: &Reader<'_>, own_hub: HubId, value: String) -> Resul
     let mut objects = Vec::new();
     for listed in reader.list(&query).take(OBJECTS_MAX + 1) {
         let listed = listed?;
-        let title = reader.describe(&listed.handle, &listed.grant)?.title.unwrap_or_default().to_owned();
+        let title = reader.describe_and_log_red_read(&listed.handle, &listed.grant)?.title.unwrap_or_default().to_owned();
         objects.push(OwnObject { uuid: listed.handle.object.uuid.hyphenated(), title });
     }
 

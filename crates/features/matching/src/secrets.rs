@@ -28,7 +28,7 @@ impl MatchSecretStore {
 
     /// Returns `None` if the secret was destroyed.
     pub(crate) fn get(&self, number: u64) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {
-        Ok(self.0.document(QueueNumber(number))?.map(Zeroizing::new))
+        Ok(self.0.read_document(QueueNumber(number))?.map(Zeroizing::new))
     }
 
     pub(crate) fn load_seed(&self, number: u64) -> Result<Option<Seed>, ServiceError> {
@@ -46,13 +46,13 @@ impl MatchSecretStore {
     /// Destroys the secrets that `is_due` selects. Skips other features' entries, which share the id sequence.
     fn destroy_where(&self, is_due: impl Fn(u64, u64) -> bool) -> Result<(), ServiceError> {
         let until = |entry: &[u8]| entry.try_into().map_or(0, u64::from_be_bytes);
-        let due = self.0.entries()?.into_iter().filter(|(number, entry)| is_due(number.0, until(entry)));
+        let due = self.0.load_entries()?.into_iter().filter(|(number, entry)| is_due(number.0, until(entry)));
         let due = Vec::from_iter(due.map(|(number, _)| number));
         if due.is_empty() { Ok(()) } else { Ok(self.0.remove(&due)?) }
     }
 
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {
-        self.0.entries().unwrap().len()
+        self.0.load_entries().unwrap().len()
     }
 }

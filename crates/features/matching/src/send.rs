@@ -49,7 +49,7 @@ impl MatchingService {
         })
     }
 
-    pub(crate) fn release(&self, outgoing: OutgoingMatchObject) -> Result<(), ServiceError> {
+    pub(crate) fn publish_planned_object(&self, outgoing: OutgoingMatchObject) -> Result<(), ServiceError> {
         self.publisher.release_now(outgoing.planned, &outgoing.parameters)
     }
 

@@ -68,7 +68,7 @@ impl TagCollector<'_> {
 
 impl MatchingService {
     /// Returns the reader that determines which objects are offered.
-    pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
+    pub(crate) fn pin_account_and_create_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
         let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::None);
         let principal = match setting {
             Some(setting) => self.resolve_and_pin_account(setting)?,
@@ -96,7 +96,7 @@ impl MatchingService {
 
     /// Lists the objects whose values other hubs may match privately, the most recently stored first. `candidates`
     /// caches their ids between calls, and loses those that no longer qualify.
-    pub(crate) fn list_offer_sources(
+    pub(crate) fn refresh_and_list_offer_sources(
         &self,
         reader: &Reader<'_>,
         candidates: &mut MatchableCandidates,
@@ -106,7 +106,7 @@ impl MatchingService {
         let mut sources = Vec::new();
         for id in candidates.ids.clone() {
             // Forget an object that was withdrawn, or is no longer marked for matching.
-            let Some(live) = self.access.live_version(&id)?.filter(|live| self.is_matchable(&live.handle)) else {
+            let Some(live) = self.access.load_live_version(&id)?.filter(|live| self.is_matchable(&live.handle)) else {
                 candidates.ids.remove(&id);
                 continue;
             };
@@ -169,7 +169,7 @@ impl MatchingService {
 
     /// A digest of the release rules and the sources stored up to `newest`. If it changes, the offer may contain a stale value.
     pub(crate) fn digest_offer_inputs(&self, sources: &[OfferSource], newest: u64) -> [u8; 32] {
-        let rules = self.publisher.release_rule_fingerprints();
+        let rules = self.publisher.collect_release_rule_fingerprints();
         let earlier = sources.iter().filter(|source| source.handle.stored.0 <= newest);
         sha256(&Vec::from_iter(rules.iter().map(Vec::as_slice).chain(earlier.map(|source| source.digest.as_slice()))))
     }

@@ -92,8 +92,8 @@ impl HubFeature for McpGateway {
 
     fn error_format(&self) -> Option<ErrorFormat> {
         let render: fn(&HttpError) -> Response = match self.issuer {
-            Some(_) => render_with_metadata,
-            None => render_without_metadata,
+            Some(_) => render_error_with_metadata_link,
+            None => render_error_with_plain_challenge,
         };
         Some(ErrorFormat { prefix: "/mcp", render })
     }
@@ -173,11 +173,11 @@ async fn refuse_event_stream(
 }
 
 /// The challenge tells the client where to find the identity provider (RFC 9728 section 5.1).
-fn render_with_metadata(error: &HttpError) -> Response {
+fn render_error_with_metadata_link(error: &HttpError) -> Response {
     render_error(error, &format!("Bearer resource_metadata=\"{}\"", error.base_url().join(METADATA)))
 }
 
-fn render_without_metadata(error: &HttpError) -> Response {
+fn render_error_with_plain_challenge(error: &HttpError) -> Response {
     render_error(error, "Bearer")
 }
 

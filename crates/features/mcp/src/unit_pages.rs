@@ -131,7 +131,7 @@ impl UnitPart {
         let mut heading_bytes = UNIT_BYTES + part.type_name.len() + part.at.len();
 
         for (number, field) in unit.attributes.iter().enumerate().skip(from.field) {
-            let Some(whole_value) = display_value(schema, unit, number) else { continue };
+            let Some(whole_value) = select_field_display_text(schema, unit, number) else { continue };
 
             // The previous page may have ended in the middle of this value.
             let offset = if number == from.field { from.byte } else { 0 };
@@ -183,7 +183,7 @@ fn format_field_name(field: &Attribute, common_path: &[PathStep], offset: usize)
 }
 
 /// Returns the text to show for a unit's field; `None` if the field is empty or redundant.
-fn display_value<'u>(schema: &dyn Schema, unit: &'u Unit, number: usize) -> Option<Cow<'u, str>> {
+fn select_field_display_text<'u>(schema: &dyn Schema, unit: &'u Unit, number: usize) -> Option<Cow<'u, str>> {
     let field = unit.attributes.get(number)?;
 
     // Skip a generalised copy, such as the network of an address, if the more exact value was just shown.

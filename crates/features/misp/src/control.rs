@@ -15,24 +15,24 @@ type Misp = State<Arc<MispGateway>>;
 
 pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
     Router::new()
-        .route("/v1/misp", get(handle_list))
-        .route("/v1/misp/{name}", get(handle_status))
-        .route("/v1/misp/{name}/test", post(handle_test))
+        .route("/v1/misp", get(list_connectors))
+        .route("/v1/misp/{name}", get(get_connector_status))
+        .route("/v1/misp/{name}/test", post(test_connection))
         .route("/v1/misp/{name}/pull", post(run_pull))
         .route("/v1/misp/{name}/push", post(run_push))
-        .route("/v1/misp/{name}/withdraw/{event}", post(handle_withdraw))
+        .route("/v1/misp/{name}/withdraw/{event}", post(withdraw_event))
         .with_state(misp)
 }
 
-async fn handle_list(State(misp): Misp) -> ApiResult<ConnectorList> {
+async fn list_connectors(State(misp): Misp) -> ApiResult<ConnectorList> {
     Ok(Json(ConnectorList { servers: misp.connectors().list() }))
 }
 
-async fn handle_status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
+async fn get_connector_status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
     Ok(Json(misp.connectors().find(&name)?.load_status()?))
 }
 
-async fn handle_test(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
+async fn test_connection(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
     Ok(Json(misp.connectors().find(&name)?.test_connection().await))
 }
 
@@ -40,7 +40,7 @@ async fn run_pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<Sync
     Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Pull).await))
 }
 
-async fn handle_withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
+async fn withdraw_event(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
     Ok(Json(misp.connectors().find(&name)?.empty_and_withdraw_event(&event).await?))
 }
 

@@ -57,7 +57,7 @@ fn discard_erased_drafts_and_clusters(
     // Discard drafts immediately, or they would keep serving the withdrawn content until the erasure.
     let awaits_erasure = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
         && removal.origin == events.hub.id()
-        && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
+        && events.withdrawals.find_legal_hold(&removal.uuid)?.is_none();
     if removal.is_erased || awaits_erasure {
         for entry in events.contributions.discard_copies(removal)? {
             events.clusters.remove_organisation(&entry.contribution.organisation);
@@ -80,7 +80,7 @@ fn withdraw_and_destroy_annotations(
         let organisation = &entry.contribution.organisation;
         // The lookup can return false positives.
         let annotates_event = uuid == annotation_event_uuid(event, &hub, organisation);
-        if !annotates_event || events.withdrawals.legal_hold(&uuid)?.is_some() {
+        if !annotates_event || events.withdrawals.find_legal_hold(&uuid)?.is_some() {
             continue;
         }
 

@@ -30,7 +30,7 @@ impl HubFeature for MispGateway {
         let request = Arc::new(());
         let reader = self
             .event_service()
-            .reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
+            .create_reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
             .for_kind_of_event(object);
         let own = reader.find_and_reconcile_own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // An object without a published contribution came through another gateway.

@@ -111,7 +111,7 @@ impl MispGateway {
     }
 
     /// The OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn build_openapi_description() -> OpenApi {
         api::routes().into_openapi()
     }
 
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     fn description() -> OpenApi {
-        cresset_gateway::build_openapi_description([MispGateway::describe()])
+        cresset_gateway::build_openapi_description([MispGateway::build_openapi_description()])
     }
 
     #[test]

@@ -155,7 +155,7 @@ pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
             "name",
             format!("at most {CHANNELS_MAX} channels are allowed"),
         )?;
-        config.validate_subscriptions()?;
+        config.validate_name_ceiling_and_subscription()?;
         config.parse_destination()?;
     }
     Ok(())
@@ -215,7 +215,7 @@ impl ChannelConfig {
     ///
     /// A channel is one `[[notify]]` section: a mail or webhook destination, and the kinds of event (topics) that
     /// it gets. Its ceiling is the strictest label whose content it may carry.
-    pub(crate) fn validate_subscriptions(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate_name_ceiling_and_subscription(&self) -> Result<(), ConfigError> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let is_valid_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
         self.require_valid_setting(

@@ -19,15 +19,15 @@ pub(crate) struct ChannelList {
 
 pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new()
-        .route("/v1/notify", get(handle_list))
-        .route("/v1/notify/{name}/test", post(handle_test))
+        .route("/v1/notify", get(list_channels))
+        .route("/v1/notify/{name}/test", post(send_test_message))
         .with_state(notifier)
 }
 
-async fn handle_list(State(notifier): State<Arc<Notifier>>) -> ApiResult<ChannelList> {
+async fn list_channels(State(notifier): State<Arc<Notifier>>) -> ApiResult<ChannelList> {
     Ok(Json(ChannelList { channels: notifier.status() }))
 }
 
-async fn handle_test(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> ApiResult<ChannelStatus> {
+async fn send_test_message(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> ApiResult<ChannelStatus> {
     Ok(Json(notifier.send_test_message(&name).await?))
 }

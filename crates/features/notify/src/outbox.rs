@@ -94,7 +94,7 @@ impl Outbox {
         Ok(())
     }
 
-    pub(crate) fn load_first_entry(&self) -> Result<Option<OutboxEntry>, ServiceError> {
+    pub(crate) fn load_first_dropping_unreadable(&self) -> Result<Option<OutboxEntry>, ServiceError> {
         while let Some((position, bytes)) = self.rows.read_range(QUEUE, "", 1)?.pop() {
             if let Ok(entry) = serde_json::from_slice(&bytes) {
                 return Ok(Some(entry));

@@ -66,7 +66,7 @@ impl OutboxSender {
 /// Sends the first entry of the outbox, if there is one, and removes or defers it.
 async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<StepProgress, DeliveryError> {
     let outbox = &channel.outbox;
-    let Some(mut entry) = block_in_place(|| outbox.load_first_entry())? else { return Ok(StepProgress::Idle) };
+    let Some(mut entry) = block_in_place(|| outbox.load_first_dropping_unreadable())? else { return Ok(StepProgress::Idle) };
 
     match deliver_entry(channel, transport, &mut entry).await {
         Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
@@ -137,7 +137,7 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
 
     // If this is an early warning for EU bodies, record it as delivered once any recipient has it.
     if !entry.accepted.is_empty() {
-        record_early_warning(channel, &notice)?;
+        record_early_warning_delivery(channel, &notice)?;
     }
     outcome
 }
@@ -164,7 +164,7 @@ fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryEr
 }
 
 /// Records the delivery of an early warning, which counts only if the notice included its content.
-fn record_early_warning(channel: &Channel, notice: &Notice) -> Result<(), DeliveryError> {
+fn record_early_warning_delivery(channel: &Channel, notice: &Notice) -> Result<(), DeliveryError> {
     if channel.config.sends_early_warnings()
         && !notice.is_withheld
         && let Some(warning) = notice.id.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok())

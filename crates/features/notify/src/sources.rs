@@ -75,7 +75,7 @@ impl ChannelSources {
     }
 
     /// Use only for [`AlertService`] listings, which omit TLP:RED content. It lets the duty officer learn that a TLP:RED alert arrived.
-    pub(crate) fn listing_reader(&self) -> Reader<'_> {
+    pub(crate) fn create_listing_reader_with_red(&self) -> Reader<'_> {
         let mut principal = self.principal.clone();
         principal.client.cleared = principal.client.kind.is_own();
         self.access.reader(principal, OUTPUT, Arc::downgrade(&self.alive)).with_red()
@@ -83,13 +83,13 @@ impl ChannelSources {
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.
     pub(crate) fn load_alert(&self, id: &str) -> Result<Option<AlertEntry>, ServiceError> {
-        ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| self.alerts.find_entry(&self.listing_reader(), &id))
+        ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| self.alerts.find_entry(&self.create_listing_reader_with_red(), &id))
     }
 
     /// Requests, answers and reports that were stored at or after a time.
     pub(crate) fn list_messages_since(&self, time: u64) -> Result<Vec<MessageEntry>, ServiceError> {
         self.alerts
-            .list_messages(&self.listing_reader(), &AlertFilter { open: false, since: Some(time), limit: usize::MAX })
+            .list_messages(&self.create_listing_reader_with_red(), &AlertFilter { open: false, since: Some(time), limit: usize::MAX })
     }
 
     /// Returns one message, or `None` if it is withdrawn or hidden.

@@ -87,7 +87,7 @@ impl ChannelConfig {
             return Err(self.setting_error("watch", format!("at most {} MiB of values", WATCHED_BYTES_MAX >> 20)));
         }
         let changed = Self { subscribe: topics, severity, sectors, watch, ..self.clone() };
-        changed.validate_subscriptions()?;
+        changed.validate_name_ceiling_and_subscription()?;
         Ok(changed)
     }
 }

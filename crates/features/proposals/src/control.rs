@@ -15,15 +15,15 @@ use crate::service::ProposalService;
 pub(crate) fn routes(service: Arc<ProposalService>) -> Router {
     Router::new()
         .route("/v1/proposals", get(handle_overview))
-        .route("/v1/proposals/renewal", post(handle_renewal))
+        .route("/v1/proposals/renewal", post(submit_key_renewal))
         .with_state(service)
 }
 
 async fn handle_overview(State(service): State<Arc<ProposalService>>) -> ApiResult<ProposalOverview> {
-    Ok(Json(run_blocking(move || service.build_overview()).await?))
+    Ok(Json(run_blocking(move || service.refresh_and_build_overview()).await?))
 }
 
-async fn handle_renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
+async fn submit_key_renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
     let request = read_body_within_limit(body, ENROLMENT_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || service.submit_renewal(request).and_then(|()| service.build_overview())).await?))
+    Ok(Json(run_blocking(move || service.submit_renewal(request).and_then(|()| service.refresh_and_build_overview())).await?))
 }

@@ -22,10 +22,10 @@ struct ProposalsPage {
 }
 
 pub(crate) fn routes(service: Arc<ProposalService>) -> Router {
-    Router::new().route("/proposals", get(handle_show)).with_state(service)
+    Router::new().route("/proposals", get(show_proposals_page)).with_state(service)
 }
 
-async fn handle_show(State(service): State<Arc<ProposalService>>, viewer: Viewer) -> PageResult {
-    let overview = viewer.run_blocking_for_page(move || Ok(service.build_overview()?)).await?;
+async fn show_proposals_page(State(service): State<Arc<ProposalService>>, viewer: Viewer) -> PageResult {
+    let overview = viewer.run_blocking_for_page(move || Ok(service.refresh_and_build_overview()?)).await?;
     render(&ProposalsPage { page: viewer.new_page(PROPOSALS, "Proposals"), overview })
 }

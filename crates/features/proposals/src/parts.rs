@@ -56,7 +56,7 @@ impl OpenParts {
     }
 
     /// Adds the parts that verify, and returns why others were refused.
-    pub(crate) fn merge_verified_parts(&mut self, offered: &[PacketPart], verifier: &PartVerifier) -> Vec<String> {
+    pub(crate) fn verify_merge_and_prune(&mut self, offered: &[PacketPart], verifier: &PartVerifier) -> Vec<String> {
         let known = self.digests();
         let mut refusals = Vec::new();
         for kind in CARRIED_KINDS {
@@ -113,7 +113,7 @@ impl OpenParts {
                 let body = verifier.chain.check_unsigned(bytes, verifier.now)?;
                 insert_if_newer(&mut self.proposals, roster_digest(bytes), body.issued, body, part);
             }
-            PartKind::SIGNATURE => self.add_signature(part, verifier)?,
+            PartKind::SIGNATURE => self.verify_and_add_signature(part, verifier)?,
             PartKind::POLICY => {
                 // A bundle is identified by its content, so it has no newer version and needs no time.
                 let digest = PolicyBundle::from_bytes(bytes)?.digest();
@@ -131,7 +131,7 @@ impl OpenParts {
     }
 
     /// Stores an officer's signature if it verifies over one of the open proposals.
-    fn add_signature(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
+    fn verify_and_add_signature(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
         let signature: RosterSignature = codec::decode(&part.bytes, STATEMENT_BYTES_MAX)?;
         let signed = self
             .proposals

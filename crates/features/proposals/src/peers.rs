@@ -33,7 +33,7 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
     let mut last_error = None;
 
     loop {
-        last_error = refresh_parts(service.clone(), last_error).await;
+        last_error = refresh_parts_and_log_error(service.clone(), last_error).await;
 
         // Stop the tasks of disconnected hubs, and remove ended tasks from the set.
         let connected = service.connected_hubs();
@@ -53,7 +53,7 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
 }
 
 /// Refreshes the open parts, and returns the error if that fails. A lasting error is logged only once.
-async fn refresh_parts(service: Arc<ProposalService>, last_error: Option<String>) -> Option<String> {
+async fn refresh_parts_and_log_error(service: Arc<ProposalService>, last_error: Option<String>) -> Option<String> {
     let message = run_blocking(move || service.refresh_open_parts()).await.err()?.message;
     if last_error.as_ref() != Some(&message) {
         tracing::warn!(error = %message, "cannot store the officers' open proposals");

@@ -80,7 +80,7 @@ impl ProposalService {
         Ok(self.lock_refreshed_state()?.parts.digests())
     }
 
-    pub(crate) fn build_overview(&self) -> Result<ProposalOverview, ServiceError> {
+    pub(crate) fn refresh_and_build_overview(&self) -> Result<ProposalOverview, ServiceError> {
         let state = self.lock_refreshed_state()?;
         let snapshot = self.log.membership.snapshot();
         Ok(ProposalOverview::new(
@@ -158,7 +158,7 @@ impl ProposalService {
         }
 
         let verifier = self.reverify_if_stale(state)?;
-        let refusals = state.parts.merge_verified_parts(offered, &verifier);
+        let refusals = state.parts.verify_merge_and_prune(offered, &verifier);
 
         state.import_error = None;
         if let Some(roster) = state.parts.assemble_signed_roster(verifier.snapshot.roster.body().quorum as usize) {
@@ -166,7 +166,7 @@ impl ProposalService {
             self.reverify_if_stale(state)?;
         }
 
-        self.save(state)?;
+        self.save_changed_parts(state)?;
         Ok(refusals)
     }
 
@@ -188,7 +188,7 @@ impl ProposalService {
 
         // Merging into an empty set drops the parts that no longer verify.
         state.parts = OpenParts::default();
-        state.parts.merge_verified_parts(&parts, &verifier);
+        state.parts.verify_merge_and_prune(&parts, &verifier);
         state.verified = Some((verifier.snapshot.clone(), verifier.now));
 
         // Makes the peer tasks compare their parts again.
@@ -205,7 +205,7 @@ impl ProposalService {
         Ok(parts)
     }
 
-    fn save(&self, state: &mut State) -> Result<(), ServiceError> {
+    fn save_changed_parts(&self, state: &mut State) -> Result<(), ServiceError> {
         let open = state.parts.digests();
         if open == state.saved {
             return Ok(());
@@ -248,7 +248,7 @@ impl ProposalService {
         offered: &[PacketPart],
     ) -> Result<(), ServiceError> {
         let Some(digest) = named else { return Ok(()) };
-        if policy::is_stored(&self.policy, &digest)? {
+        if policy::is_bundle_stored(&self.policy, &digest)? {
             return Ok(());
         }
 

@@ -64,7 +64,7 @@ impl Bench {
     }
 
     fn version(&self) -> u64 {
-        self.service.build_overview().unwrap().roster_version
+        self.service.refresh_and_build_overview().unwrap().roster_version
     }
 
     fn draft(&self) -> RosterBody {
@@ -134,7 +134,7 @@ impl Bench {
 async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     let mut bench = Bench::start().await;
     bench.gateway.hub.pass(500 * SECONDS_PER_DAY);
-    assert_eq!(bench.service.build_overview().unwrap().waiting[0].state, "overdue: the roster has expired");
+    assert_eq!(bench.service.refresh_and_build_overview().unwrap().waiting[0].state, "overdue: the roster has expired");
     let body = bench.draft();
     for _ in 0..2 {
         assert_eq!(bench.post(bench.signed("officer-1", &body)), [""; 0]);
@@ -143,7 +143,7 @@ async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     bench.gateway = bench.gateway.restart().await;
     bench.service = Arc::new(ProposalService::new(&bench.gateway.hub.services));
     bench.gateway.hub.pass(30 * SECONDS_PER_DAY);
-    let overview = bench.service.build_overview().unwrap();
+    let overview = bench.service.refresh_and_build_overview().unwrap();
     assert_eq!(overview.roster_version, 2);
     assert_eq!(overview.waiting[0].who, ["officer-2", "officer-3"]);
     assert!(overview.certificates[0].expires.unwrap() < bench.now().0);
@@ -177,7 +177,7 @@ async fn a_request_enters_with_an_approval_meets_an_earlier_rejection_and_expire
     bench.post(vec![request.clone(), bench.decision("officer-3", digest, ApprovalVerdict::Reject)]);
     assert!(!bench.fetch().contains(&request));
     bench.post(vec![request, bench.decision("officer-1", digest, ApprovalVerdict::Approve)]);
-    assert_eq!(bench.service.build_overview().unwrap().waiting[0].state, "rejected by officer-3");
+    assert_eq!(bench.service.refresh_and_build_overview().unwrap().waiting[0].state, "rejected by officer-3");
     let parts = bench.fetch();
     bench.gateway.hub.pass(14 * SECONDS_PER_DAY);
     assert_eq!((bench.post(parts).len(), bench.fetch().len()), (3, 0));
@@ -212,7 +212,7 @@ async fn a_roster_waits_for_its_policy_bundle() {
     assert_eq!(bench.version(), 2);
     assert_eq!(bench.post(vec![part(PartKind::POLICY, bundle.to_bytes())]), [""; 0]);
     assert_eq!(bench.version(), 3);
-    assert!(policy::is_stored(&bench.gateway.hub.services.policy, &bundle.digest()).unwrap());
+    assert!(policy::is_bundle_stored(&bench.gateway.hub.services.policy, &bundle.digest()).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -118,7 +118,7 @@ impl Bursts {
         if self.judged_weeks > 0 {
             return "No sector, source or format had unusually many objects.".to_owned();
         }
-        let known = text::counted(self.history_weeks, "earlier week");
+        let known = text::format_count_with_noun(self.history_weeks, "earlier week");
         format!("There is too little history to find bursts: {known} of the {HISTORY_WEEKS_MIN} that are needed.")
     }
 }
@@ -147,7 +147,7 @@ fn find_bursts_in_week(
     end_day: u64,
     scope: &ActivitySelection,
 ) -> Vec<Burst> {
-    let week = scope.reported_during(end_day.saturating_sub(7) * SECONDS_PER_DAY..end_day * SECONDS_PER_DAY);
+    let week = scope.with_reported_span(end_day.saturating_sub(7) * SECONDS_PER_DAY..end_day * SECONDS_PER_DAY);
 
     let mut found = Vec::new();
     for (&(dimension, name), series) in series_by_name {
@@ -185,9 +185,9 @@ fn build_series<'c>(
 /// Returns the display name of a series, and the selection of its objects in `week`.
 fn describe_series(dimension: BurstDimension, name: &str, week: &ActivitySelection) -> (String, ActivitySelection) {
     match dimension {
-        BurstDimension::Sector => (text::sector_name(name), week.with_sectors([name])),
-        BurstDimension::Source => (text::country(name), week.with_countries([Some(name)])),
-        BurstDimension::Format => (text::format_title(name), week.with_formats([name])),
+        BurstDimension::Sector => (text::humanise_sector_name(name), week.with_sectors([name])),
+        BurstDimension::Source => (text::look_up_country_name(name), week.with_countries([Some(name)])),
+        BurstDimension::Format => (text::humanise_format_name(name), week.with_formats([name])),
     }
 }
 

@@ -13,11 +13,11 @@ use crate::activity::DailyCount;
 use crate::activity::object_stats::ObjectStats;
 use crate::bursts::Bursts;
 use crate::correlation::PeriodCorrelation;
-use crate::developments::{COMPARED_MAX, REPORT_FORMATS, list_warnings, select_pinned_and_top_reports};
+use crate::developments::{COMPARED_MAX, REPORT_FORMATS, collect_warning_entries, collect_pinned_and_top_reports};
 use crate::draft::{DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::draft_view::build_draft_view;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
-use crate::exploited::list_newly_exploited;
+use crate::exploited::collect_newly_exploited_entries;
 use crate::first_page::{FirstPage, summarise_affected_sectors_and_constituents};
 use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart, UNTITLED};
 use crate::model::{
@@ -70,7 +70,7 @@ pub(crate) fn compose_report(
     let mut entries = EntryCollector::new(opener);
 
     entries.tracker.raise_labels(ReportPart::Assessment, request.label, Pap::Clear);
-    let (texts, are_texts_withheld) = choose_texts(&mut entries, request.assessment);
+    let (texts, are_texts_withheld) = choose_texts_and_raise_label(&mut entries, request.assessment);
 
     // Whatever the report cites or counts raises its label.
     let sections = collect_sections(&mut entries, alerts, &period)?;
@@ -86,7 +86,7 @@ pub(crate) fn compose_report(
 /// Returns the analyst's texts, and whether the draft's are withheld because the audience may not read them.
 ///
 /// An `assessment` from the request takes precedence over the draft's.
-fn choose_texts(entries: &mut EntryCollector<'_>, assessment: String) -> (DraftTexts, bool) {
+fn choose_texts_and_raise_label(entries: &mut EntryCollector<'_>, assessment: String) -> (DraftTexts, bool) {
     let draft = entries.opener.draft;
     let uses_texts = !draft.texts.is_empty() && entries.adopt_label_if_readable(draft.texts.label);
     let mut texts = if uses_texts { draft.texts.clone() } else { DraftTexts::default() };
@@ -107,21 +107,21 @@ fn collect_sections(
     let opener = entries.opener;
     let selection = &period.selection;
 
-    let warnings = list_warnings(entries, alerts)?;
+    let warnings = collect_warning_entries(entries, alerts)?;
 
     // Then patterns across objects: topics and values that several countries report, exploited vulnerabilities, and
     // unusually busy weeks (bursts).
     let correlation = PeriodCorrelation::compute(opener, selection);
-    let campaigns = correlation.list_campaigns(entries)?;
-    let overlaps = correlation.list_overlaps(entries)?;
-    let vulnerabilities = correlation.list_vulnerabilities(entries)?;
-    let newly_exploited = list_newly_exploited(entries, period.first_day, period.last_day)?;
-    let bursts = list_bursts(entries, period)?;
+    let campaigns = correlation.collect_campaign_entries(entries)?;
+    let overlaps = correlation.collect_overlap_entries(entries)?;
+    let vulnerabilities = correlation.collect_vulnerability_entries(entries)?;
+    let newly_exploited = collect_newly_exploited_entries(entries, period.first_day, period.last_day)?;
+    let bursts = detect_and_collect_bursts(entries, period)?;
 
     // Then single reports: those that the analyst has pinned, and the highest-ranked.
     let report_counts = period.current_counts().iter().filter(|count| REPORT_FORMATS.contains(&count.format));
     let report_count = report_counts.map(|count| count.objects as usize).sum();
-    let reports = select_pinned_and_top_reports(entries, selection, report_count)?;
+    let reports = collect_pinned_and_top_reports(entries, selection, report_count)?;
 
     // Who is affected follows from all the entries above. With too many reports, not all were compared for this.
     let is_partial = report_count > COMPARED_MAX;
@@ -129,11 +129,11 @@ fn collect_sections(
         summarise_affected_sectors_and_constituents(entries, period.current_counts(), selection, is_partial)?;
 
     // Last, the objects that their owners took back.
-    let withdrawn_objects = selection.arrived_during(period.time_span()).select_withdrawn();
-    let (withdrawn_count, withdrawals) = list_withdrawals(opener, &withdrawn_objects, &mut entries.tracker)?;
+    let withdrawn_objects = selection.with_arrival_span(period.time_span()).select_withdrawn();
+    let (withdrawn_count, withdrawals) = collect_withdrawals_and_raise_labels(opener, &withdrawn_objects, &mut entries.tracker)?;
 
     // Without a catalogue, an empty section would wrongly suggest that nothing is exploited.
-    let shows_vulnerabilities = opener.exploited.is_loaded() || vulnerabilities.total > 0;
+    let shows_vulnerabilities = opener.exploited.has_complete_list() || vulnerabilities.total > 0;
     Ok(Sections {
         warnings,
         campaigns,
@@ -178,7 +178,7 @@ fn assemble_report(
         tlp: tracker.tlp(),
         label_origin: tracker.explain_label(opener.audience),
         pap: tracker.pap.to_string(),
-        conditions: tracker.conditions(),
+        conditions: tracker.list_handling_conditions(),
         inputs: tracker.inputs.clone(),
 
         // The first page, with flags that say whether its points are only automatic suggestions.
@@ -216,7 +216,7 @@ fn describe_incomplete_data(opener: &ReportObjectReader<'_>, period: &ReportPeri
     let ReportObjectReader { snapshot, exploited, audience, now, .. } = *opener;
     let mut notes = Vec::new();
 
-    let classes = snapshot.classes_reported_in(period.first_day..period.last_day + 1, Some(audience), now);
+    let classes = snapshot.list_class_counts_in_days(period.first_day..period.last_day + 1, Some(audience), now);
     let incomplete =
         classes.filter(|(_, class, _)| class.lacks_terms && class.sum_visible_parts(Some(audience), now).is_some());
     if let Some(day) = incomplete.map(|((day, _), ..)| day).max().map(text::format_day_number) {
@@ -226,9 +226,9 @@ fn describe_incomplete_data(opener: &ReportObjectReader<'_>, period: &ReportPeri
     }
 
     if let Some(warning) = exploited.coverage_warning(UnixSeconds(now))
-        && exploited.is_loaded()
+        && exploited.has_complete_list()
     {
-        notes.push(text::sentence(warning));
+        notes.push(text::capitalise_first_letter(warning));
     }
     notes
 }
@@ -253,13 +253,13 @@ fn list_counted_parts<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [Counted
         CountedPart {
             part: ReportPart::Earlier,
             counts: earlier.collect(),
-            selection: period.selection.reported_during(compared_from * SECONDS_PER_DAY..period.time_span().start),
+            selection: period.selection.with_reported_span(compared_from * SECONDS_PER_DAY..period.time_span().start),
         },
     ]
 }
 
 /// Detects the bursts in the period's weeks, and keeps those that the analyst has not dropped.
-fn list_bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Result<Bursts, ServiceError> {
+fn detect_and_collect_bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Result<Bursts, ServiceError> {
     let history = period.counts_since(period.first_known_day);
     let weeks = (period.day_count() as usize / 7).max(1);
     let mut bursts = Bursts::find(history, entries.opener.countries, period.last_day, weeks, &period.selection);
@@ -271,7 +271,7 @@ fn list_bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Resul
             headline: format!("{}: unusually many reports", burst.format_label()),
             detail: format!(
                 "{} in the week to {}, usually {}",
-                text::number(burst.objects.count),
+                text::format_number(burst.objects.count),
                 burst.week_ending,
                 burst.usual
             ),
@@ -332,7 +332,7 @@ fn record_label_origin(
 }
 
 /// Returns the number of withdrawals and the most recent ones.
-fn list_withdrawals(
+fn collect_withdrawals_and_raise_labels(
     opener: &ReportObjectReader<'_>,
     selection: &ActivitySelection,
     tracker: &mut ReportInputTracker,
@@ -340,14 +340,14 @@ fn list_withdrawals(
     let mut total = 0;
     let mut latest = Vec::new();
 
-    for (stats, _) in selection.matching_objects(opener.snapshot, opener.countries, opener.now) {
+    for (stats, _) in selection.find_matching_objects(opener.snapshot, opener.countries, opener.now) {
         // A withdrawal raises the report's labels even if it is only counted.
         total += 1;
         if let Some(totals) = stats.sum_visible_parts(selection.audience, opener.now) {
             tracker.raise_labels(ReportPart::Withdrawals, totals.tlp, totals.pap);
         }
         if latest.len() < WITHDRAWALS_MAX {
-            latest.push(describe_withdrawal(opener, stats, tracker)?);
+            latest.push(describe_and_cite_withdrawal(opener, stats, tracker)?);
         }
     }
 
@@ -355,7 +355,7 @@ fn list_withdrawals(
 }
 
 /// Describes when and why an object was withdrawn.
-fn describe_withdrawal(
+fn describe_and_cite_withdrawal(
     opener: &ReportObjectReader<'_>,
     stats: &ObjectStats,
     tracker: &mut ReportInputTracker,

@@ -20,7 +20,7 @@ use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::exploited;
 use crate::inputs::{AudienceFilteredObject, ReportObjectReader, ReportPart};
 use crate::model::{Campaign, Occurrences, TruncatedList, ValueOverlap, Vulnerability};
-use crate::ranking::{CandidateRanking, CorrelationCandidate, TopicMentions, countries_of, rank_topics};
+use crate::ranking::{CandidateRanking, CorrelationCandidate, TopicMentions, list_source_countries, rank_topics};
 use crate::selection::ActivitySelection;
 
 const LISTED_MAX: usize = 10;
@@ -46,7 +46,7 @@ impl<'a> PeriodCorrelation<'a> {
     /// report. It ranks them from an index of hashes, without opening any object.
     pub(crate) fn compute(opener: &'a ReportObjectReader<'a>, period: &'a ActivitySelection) -> Self {
         let snapshot = opener.snapshot;
-        let arrivals = snapshot.range_arrived_in(&period.span);
+        let arrivals = snapshot.find_arrival_index_range(&period.span);
         let mut mentions_by_topic = BTreeMap::<ActivityTermKey, TopicMentions>::new();
         let mut values = CandidateRanking::default();
         let mut exploited = CandidateRanking::default();
@@ -77,7 +77,7 @@ impl<'a> PeriodCorrelation<'a> {
         Self { opener, period, topics, values, exploited, sources: RefCell::default() }
     }
 
-    pub(crate) fn list_campaigns(
+    pub(crate) fn collect_campaign_entries(
         &self,
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<Campaign>, ServiceError> {
@@ -85,14 +85,14 @@ impl<'a> PeriodCorrelation<'a> {
             entries,
             LISTED_MAX,
             |campaign: &Campaign| &campaign.spread,
-            |entries, candidate| self.try_build_campaign_entry(entries, candidate),
+            |entries, candidate| self.try_add_campaign_entry(entries, candidate),
         )
     }
 
     /// Turns a topic that several countries report, such as a threat actor, into a campaign in the situation
     /// report, and adds it to `entries`. Returns `None` if it has fewer than two independent sources, is no longer
     /// visible, or was dropped from the report by the analyst.
-    fn try_build_campaign_entry(
+    fn try_add_campaign_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
@@ -119,7 +119,7 @@ impl<'a> PeriodCorrelation<'a> {
         };
 
         // Record the entry with its example objects. This yields `None` if the analyst has dropped it.
-        let Some(spread) = admit_with_examples(entries, entry, spread, &examples)? else { return Ok(None) };
+        let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &examples)? else { return Ok(None) };
         Ok(Some(Campaign { entry: candidate.id.clone(), kind, name, spread }))
     }
 
@@ -137,24 +137,24 @@ impl<'a> PeriodCorrelation<'a> {
         None
     }
 
-    pub(crate) fn list_overlaps(
+    pub(crate) fn collect_overlap_entries(
         &self,
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<ValueOverlap>, ServiceError> {
-        let guard = self.opener.context.publisher.benign().current_guard();
+        let guard = self.opener.context.publisher.benign().get_or_rebuild_guard();
         let is_benign = |value: &Observable| guard.check(value).is_some();
         self.values.build_section(
             entries,
             LISTED_MAX,
             |overlap: &ValueOverlap| &overlap.spread,
-            |entries, candidate| self.try_build_overlap_entry(entries, candidate, &is_benign),
+            |entries, candidate| self.try_add_overlap_entry(entries, candidate, &is_benign),
         )
     }
 
     /// Turns the values, such as addresses, that a set of objects have in common into an item of the situation
     /// report, and adds it to `entries`. Returns `None` if they have fewer than two independent sources, are all
     /// known to be harmless or no longer visible, or were dropped from the report by the analyst.
-    fn try_build_overlap_entry(
+    fn try_add_overlap_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
@@ -179,13 +179,13 @@ impl<'a> PeriodCorrelation<'a> {
         // Record the entry with its example objects, unless the analyst has dropped it.
         let values = list_example_values(&keys_by_value);
         let entry = build_overlap_entry(candidate, &spread, values.total);
-        let Some(spread) = admit_with_examples(entries, entry, spread, &self.open_examples(candidate)?)? else {
+        let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &self.open_examples(candidate)?)? else {
             return Ok(None);
         };
         Ok(Some(ValueOverlap { entry: candidate.id.clone(), values, spread }))
     }
 
-    pub(crate) fn list_vulnerabilities(
+    pub(crate) fn collect_vulnerability_entries(
         &self,
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<Vulnerability>, ServiceError> {
@@ -193,12 +193,12 @@ impl<'a> PeriodCorrelation<'a> {
             entries,
             VULNERABILITIES_MAX,
             |vulnerability: &Vulnerability| &vulnerability.spread,
-            |entries, candidate| self.try_build_vulnerability_entry(entries, candidate),
+            |entries, candidate| self.try_add_vulnerability_entry(entries, candidate),
         )
     }
 
     /// Turns an exploited vulnerability into an entry of the report, unless it is no longer visible or was dropped.
-    fn try_build_vulnerability_entry(
+    fn try_add_vulnerability_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
@@ -212,12 +212,12 @@ impl<'a> PeriodCorrelation<'a> {
         let spread = self.count_occurrences(candidate, &candidate.keys)?;
         let others = match spread.objects.count.saturating_sub(1) {
             0 => String::new(),
-            count => format!(" and {}", text::counted(count, "other object")),
+            count => format!(" and {}", text::format_count_with_noun(count, "other object")),
         };
         let detail = format!("Named in “{}”{others} · {}", example.citation.title, spread.format_reporters());
 
         let entry = exploited::build_entry(self.opener, known, &detail)?;
-        let Some(spread) = admit_with_examples(entries, entry, spread, &examples)? else { return Ok(None) };
+        let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &examples)? else { return Ok(None) };
         Ok(Some(Vulnerability { id: known.cve.clone(), remark: exploited::describe_vulnerability(known), spread }))
     }
 
@@ -226,7 +226,7 @@ impl<'a> PeriodCorrelation<'a> {
     }
 
     /// The newest object of each country that is not dropped.
-    fn newest_by_country(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
+    fn select_newest_object_per_country(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
         let mut countries = BTreeSet::new();
         self.objects_newest_first(candidate).filter(move |entry| {
             let hub = self.opener.snapshot.classes.get(entry.class).and_then(|class| class.source.hub);
@@ -236,7 +236,7 @@ impl<'a> PeriodCorrelation<'a> {
     }
 
     fn open_examples(&self, candidate: &CorrelationCandidate) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
-        let newest = self.newest_by_country(candidate).take(EXAMPLES_MAX);
+        let newest = self.select_newest_object_per_country(candidate).take(EXAMPLES_MAX);
         newest.filter_map(|entry| self.opener.open(&entry.stats.uuid).transpose()).collect()
     }
 
@@ -248,7 +248,7 @@ impl<'a> PeriodCorrelation<'a> {
     ) -> Result<Occurrences, ServiceError> {
         // The newest object of each country comes first, so that one busy country cannot fill the limit.
         let mut ids = BTreeSet::new();
-        let by_priority = self.newest_by_country(candidate).chain(self.objects_newest_first(candidate));
+        let by_priority = self.select_newest_object_per_country(candidate).chain(self.objects_newest_first(candidate));
         let compared = Vec::from_iter(by_priority.filter(|object| ids.insert(object.id)).take(SOURCES_MAX));
         for object in &compared {
             self.cache_source(object)?;
@@ -258,7 +258,7 @@ impl<'a> PeriodCorrelation<'a> {
         let sources = Vec::from_iter(compared.iter().filter_map(|object| cache.get(&object.id)?.as_ref()));
         let groups = self.opener.reader.source_grouper().group_by_source(&sources);
         Ok(Occurrences {
-            countries: countries_of(self.opener, &candidate.objects).into_iter().map(str::to_owned).collect(),
+            countries: list_source_countries(self.opener, &candidate.objects).into_iter().map(str::to_owned).collect(),
             independent_sources: groups.count_sources(),
             hubs: groups.count_hubs(),
             objects: self.period.with_terms(keys).to_linked_count(candidate.objects.len() as u64),
@@ -293,7 +293,7 @@ fn list_example_values(keys_by_value: &BTreeMap<Observable, ActivityTermKey>) ->
 
 /// Builds the report's entry for values that several countries have in common.
 fn build_overlap_entry(candidate: &CorrelationCandidate, spread: &Occurrences, values: usize) -> NewEntry {
-    let value_count = text::counted(values, "value");
+    let value_count = text::format_count_with_noun(values, "value");
     NewEntry {
         id: candidate.id.clone(),
         headline: format!("{} countries report the same {value_count}", spread.countries.len()),
@@ -311,7 +311,7 @@ fn find_non_benign_values(
     let keys: HashSet<_> = keys.iter().collect();
     let mut values = BTreeMap::new();
     for indicator in indicators(object.schema, &object.view) {
-        for (key, value) in ActivityTermKey::from_indicator(&indicator) {
+        for (key, value) in ActivityTermKey::list_indicator_value_keys(&indicator) {
             if keys.contains(&key) && !is_benign(value) {
                 values.insert(value.clone(), key);
             }
@@ -321,13 +321,13 @@ fn find_non_benign_values(
 }
 
 /// Adds the examples to `spread`, unless the entry is dropped.
-fn admit_with_examples(
+fn add_entry_and_cite_examples(
     entries: &mut EntryCollector<'_>,
     entry: NewEntry,
     spread: Occurrences,
     examples: &[AudienceFilteredObject<'_>],
 ) -> Result<Option<Occurrences>, ServiceError> {
-    if !entries.collect_and_check_listed(entry, examples)? {
+    if !entries.add_entry_and_check_listed(entry, examples)? {
         return Ok(None);
     }
 

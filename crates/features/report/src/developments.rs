@@ -32,7 +32,7 @@ const WARNINGS_MAX: usize = 25;
 const SUBJECTS_MAX: usize = 4;
 
 /// Lists the open warnings that the audience may see, except those that the analyst has dropped.
-pub(crate) fn list_warnings(
+pub(crate) fn collect_warning_entries(
     entries: &mut EntryCollector<'_>,
     alerts: &AlertService,
 ) -> Result<TruncatedList<ReportedAlert>, ServiceError> {
@@ -74,7 +74,7 @@ fn add_warning(
     let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
     let warning = describe_alert(&alert, opened.citation.clone(), stored_at);
     let new_entry = build_warning_entry(&warning, sectors, concerned);
-    if entries.collect_and_check_listed(new_entry, std::slice::from_ref(opened))? {
+    if entries.add_entry_and_check_listed(new_entry, std::slice::from_ref(opened))? {
         entries.tracker.record_citation(ReportPart::Warnings, opened);
         section.total += 1;
         section.entries.push(warning);
@@ -119,8 +119,8 @@ fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTr
 }
 
 /// Selects the objects that the situation report lists: first those that an analyst has pinned, then the
-/// highest-ranked of the `total` reports in `period`. Call it after [`list_warnings`].
-pub(crate) fn select_pinned_and_top_reports(
+/// highest-ranked of the `total` reports in `period`. Call it after [`collect_warning_entries`].
+pub(crate) fn collect_pinned_and_top_reports(
     entries: &mut EntryCollector<'_>,
     period: &ActivitySelection,
     total: usize,
@@ -128,7 +128,7 @@ pub(crate) fn select_pinned_and_top_reports(
     let opener = entries.opener;
     let draft = entries.opener.draft;
 
-    let mut listed = list_pinned_objects(entries)?;
+    let mut listed = add_pinned_object_entries(entries)?;
     let pinned = listed.len();
 
     // The edition for other hubs lists only the pins. Those hubs have the same objects anyway, and the report would
@@ -141,7 +141,7 @@ pub(crate) fn select_pinned_and_top_reports(
     let mut leading = rank_reports(opener, period);
     let is_decided = |uuid: &ObjectUuid| draft.entry_state(&uuid.hyphenated()) != EntryState::Listed;
     let decided = Vec::from_iter(leading.extract_if(.., |uuid| is_decided(uuid)));
-    listed.extend(list_leading_objects(entries, leading)?);
+    listed.extend(add_top_object_entries(entries, leading)?);
 
     // Collect the dropped objects too, without listing them, so that the analyst can restore them.
     for uuid in &decided {
@@ -153,7 +153,7 @@ pub(crate) fn select_pinned_and_top_reports(
 }
 
 /// Lists the objects that the analyst has pinned.
-fn list_pinned_objects(entries: &mut EntryCollector<'_>) -> Result<Vec<Development>, ServiceError> {
+fn add_pinned_object_entries(entries: &mut EntryCollector<'_>) -> Result<Vec<Development>, ServiceError> {
     let draft = entries.opener.draft;
     let mut listed = Vec::new();
     for uuid in draft.pins().filter_map(|id| ObjectUuid::parse_hyphenated(id).ok()) {
@@ -163,14 +163,14 @@ fn list_pinned_objects(entries: &mut EntryCollector<'_>) -> Result<Vec<Developme
 }
 
 /// Lists the first of the ranked objects, preferring those that concern constituents.
-fn list_leading_objects(
+fn add_top_object_entries(
     entries: &mut EntryCollector<'_>,
     mut leading: Vec<ObjectUuid>,
 ) -> Result<Vec<Development>, ServiceError> {
     let opener = entries.opener;
     leading.truncate(COMPARED_MAX);
     if opener.concerns.is_some() {
-        leading = sort_by_constituents_concerned(entries, leading)?;
+        leading = rank_and_record_concerned_constituents(entries, leading)?;
     }
 
     // An object with a comment is listed even beyond the limit.
@@ -184,7 +184,7 @@ fn list_leading_objects(
 }
 
 /// Puts first the objects that concern the most constituents, and adds all of those constituents to `entries`.
-fn sort_by_constituents_concerned(
+fn rank_and_record_concerned_constituents(
     entries: &mut EntryCollector<'_>,
     objects: Vec<ObjectUuid>,
 ) -> Result<Vec<ObjectUuid>, ServiceError> {
@@ -206,7 +206,7 @@ fn sort_by_constituents_concerned(
 fn rank_reports(opener: &ReportObjectReader<'_>, period: &ActivitySelection) -> Vec<ObjectUuid> {
     let ReportObjectReader { audience, now, .. } = *opener;
     let reports = period.with_formats(REPORT_FORMATS);
-    let objects = reports.matching_objects(opener.snapshot, opener.countries, now).map(|(stats, _)| stats);
+    let objects = reports.find_matching_objects(opener.snapshot, opener.countries, now).map(|(stats, _)| stats);
     let mut objects = Vec::from_iter(objects.filter(|stats| !stats.is_report).take(RANKED_MAX));
     objects.sort_by_cached_key(|stats| {
         let is_exploited = stats.visible_subject_keys(audience, now).any(|key| opener.find_exploited(key).is_some());
@@ -233,7 +233,7 @@ fn add_object_entry(
     let (development, sectors) = describe_object(opener, &opened);
     let concerned = opener.find_concerned_by_object(&opened)?;
     let entry = build_object_entry(&development, sectors, concerned);
-    if !entries.collect_and_check_listed(entry, std::slice::from_ref(&opened))? {
+    if !entries.add_entry_and_check_listed(entry, std::slice::from_ref(&opened))? {
         return Ok(None);
     }
 
@@ -248,7 +248,7 @@ fn build_object_entry(development: &Development, sectors: Sectors, concerned: BT
     let action = if concerned.is_empty() {
         None
     } else {
-        let constituents = text::counted(concerned.len(), "constituent");
+        let constituents = text::format_count_with_noun(concerned.len(), "constituent");
         Some(format!("Ask the {constituents} concerned to check their systems against “{title}”."))
     };
 
@@ -271,7 +271,7 @@ fn describe_object(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObj
     let mut subjects = BTreeSet::new();
     for unit in view.units().iter() {
         sectors.add_unit(*schema, &unit);
-        subjects.extend(topics(*schema, &unit).into_iter().filter_map(|topic| to_subject(opener, topic)));
+        subjects.extend(topics(*schema, &unit).into_iter().filter_map(|topic| resolve_subject_topic(opener, topic)));
     }
 
     let times = ObjectTimes::new(StatedDates::of(*schema, view.units()), opened.received);
@@ -280,13 +280,13 @@ fn describe_object(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObj
         day: text::format_day_number(times.reported / SECONDS_PER_DAY),
         is_undated: times.is_undated,
         subjects: list_subject_names(&subjects),
-        sectors: sectors.iter().map(text::sector_name).collect(),
+        sectors: sectors.iter().map(text::humanise_sector_name).collect(),
     };
     (development, sectors)
 }
 
 /// Returns a topic under its preferred name, if it is an actor, malware, a campaign or an exploited vulnerability.
-fn to_subject(opener: &ReportObjectReader<'_>, topic: Topic) -> Option<Topic> {
+fn resolve_subject_topic(opener: &ReportObjectReader<'_>, topic: Topic) -> Option<Topic> {
     let key = ActivityTermKey::from_topic(&topic)?;
     let is_subject = key.kind() == TermKeyKind::Topic || opener.find_exploited(key).is_some();
     is_subject.then(|| opener.aliases.preferred_topic(key).cloned().unwrap_or(topic))

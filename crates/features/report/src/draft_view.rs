@@ -41,7 +41,7 @@ fn list_draft_warnings(
     }
 
     if entries.withheld_comments > 0 {
-        let count = text::counted(entries.withheld_comments, "comment");
+        let count = text::format_count_with_noun(entries.withheld_comments, "comment");
         warnings.push(format!(
             "Left out for this audience: {count}. A comment keeps the label that the texts and its entry had \
              when it was saved."
@@ -51,7 +51,7 @@ fn list_draft_warnings(
     // A pin is an item that the analyst has chosen to feature.
     let absent_pins = count_absent_pins(entries)?;
     if absent_pins > 0 {
-        warnings.push(format!("Not in this period or not for this audience: {}.", text::counted(absent_pins, "pin")));
+        warnings.push(format!("Not in this period or not for this audience: {}.", text::format_count_with_noun(absent_pins, "pin")));
     }
 
     Ok(warnings)

@@ -82,7 +82,7 @@ impl<'a> EntryCollector<'a> {
 
     /// Collects an entry that is based on `objects`, and returns whether the report lists it. If so, the caller
     /// must record the objects as cited.
-    pub(crate) fn collect_and_check_listed(
+    pub(crate) fn add_entry_and_check_listed(
         &mut self,
         entry: NewEntry,
         objects: &[AudienceFilteredObject<'_>],
@@ -106,7 +106,7 @@ impl<'a> EntryCollector<'a> {
         Ok(is_listed)
     }
 
-    /// Like [`Self::collect_and_check_listed`] for a count. Its newest objects are opened only if the analyst has decided something about it.
+    /// Like [`Self::add_entry_and_check_listed`] for a count. Its newest objects are opened only if the analyst has decided something about it.
     pub(crate) fn collect_count_entry(
         &mut self,
         entry: NewEntry,
@@ -116,7 +116,7 @@ impl<'a> EntryCollector<'a> {
             Some(_) => self.opener.open_newest(objects, COUNTED_BASIS_MAX)?,
             None => Vec::new(),
         };
-        self.collect_and_check_listed(entry, &basis)
+        self.add_entry_and_check_listed(entry, &basis)
     }
 
     /// Whether the audience may read the analyst's texts with this label. If so, the report takes on the label.
@@ -132,7 +132,7 @@ impl<'a> EntryCollector<'a> {
 
     /// Whether the reader may see what a decision rests on, whatever the report's audience.
     pub(crate) fn is_visible_to_reader(&self, basis: &EntryBasis) -> Result<bool, ServiceError> {
-        Ok(open_basis(&self.opener.for_audience(ReportAudience::default()), basis)?.is_some())
+        Ok(open_basis_objects_if_visible(&self.opener.for_audience(ReportAudience::default()), basis)?.is_some())
     }
 
     /// Returns the comment on an entry, if the audience may read it and see all that it is based on.
@@ -140,7 +140,7 @@ impl<'a> EntryCollector<'a> {
         let draft = self.opener.draft;
         let Some(choice) = draft.find_choice(id).filter(|choice| !choice.comment.is_empty()) else { return Ok(None) };
         let label = choice.label.max(draft.texts.label);
-        let objects = match open_basis(self.opener, &choice.basis)? {
+        let objects = match open_basis_objects_if_visible(self.opener, &choice.basis)? {
             Some(objects) if self.adopt_label_if_readable(label) => objects,
             _ => {
                 self.withheld_comments += usize::from(self.is_visible_to_reader(&choice.basis)?);
@@ -151,7 +151,7 @@ impl<'a> EntryCollector<'a> {
         for object in &objects {
             self.tracker.record_citation(ReportPart::Commented, object);
         }
-        Ok(Some(cleaned_lines(&choice.comment).join("\n")))
+        Ok(Some(split_and_sanitise_lines(&choice.comment).join("\n")))
     }
 }
 
@@ -166,7 +166,7 @@ fn build_basis(objects: &[AudienceFilteredObject<'_>], at: u64) -> EntryBasis {
 }
 
 /// The lines of an analyst's text that are not empty, without control characters.
-pub(crate) fn cleaned_lines(text: &str) -> Vec<String> {
+pub(crate) fn split_and_sanitise_lines(text: &str) -> Vec<String> {
     text.lines()
         .map(str::trim)
         .filter(|line| !line.is_empty())
@@ -175,7 +175,7 @@ pub(crate) fn cleaned_lines(text: &str) -> Vec<String> {
 }
 
 /// `None` unless all the objects are visible, with parts as strict as those that the analyst saw were then and are now.
-fn open_basis<'a>(
+fn open_basis_objects_if_visible<'a>(
     opener: &ReportObjectReader<'a>,
     basis: &EntryBasis,
 ) -> Result<Option<Vec<AudienceFilteredObject<'a>>>, ServiceError> {

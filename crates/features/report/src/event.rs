@@ -30,7 +30,7 @@ impl Report {
         // The digits are MISP's codes. The text itself goes into the event report, as Markdown.
         let document = json!({ "Event": {
             "uuid": event_uuid.to_string(),
-            "info": format!("{} ({})", self.title(), text::country(&self.country)),
+            "info": format!("{} ({})", self.title(), text::look_up_country_name(&self.country)),
             "date": self.last_day,
             "timestamp": timestamp,
             "published": true,
@@ -173,7 +173,7 @@ impl Report {
             let comment = self.format_comment_on(&overlap.entry);
             format!(
                 "{}: {}{comment}",
-                text::counted(overlap.values.total, "value"),
+                text::format_count_with_noun(overlap.values.total, "value"),
                 format_occurrences(&overlap.spread)
             )
         });
@@ -220,11 +220,11 @@ impl Report {
         let names = escape_markdown(&warning.format_affected());
         let affected = if names.is_empty() { String::new() } else { format!("; concerns {names}") };
         let comment = self.format_comment_on(&warning.object.uuid);
-        format!("{}: {}{affected}{comment}", text::label(warning.severity), format_citation(&warning.object))
+        format!("{}: {}{affected}{comment}", text::humanise_identifier(warning.severity), format_citation(&warning.object))
     }
 
     fn format_burst(&self, burst: &Burst) -> String {
-        let count = text::number(burst.objects.count);
+        let count = text::format_number(burst.objects.count);
         let comment = self.format_comment_on(&burst.entry_id());
         format!(
             "{}: {count} in the week to {}, usually {}{comment}",
@@ -275,12 +275,12 @@ fn format_comment(comment: Option<&str>) -> String {
 }
 
 fn append_omitted_count(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {
-    lines.chain((rest > 0).then(|| format!("and {} more", text::number(rest)))).collect()
+    lines.chain((rest > 0).then(|| format!("and {} more", text::format_number(rest)))).collect()
 }
 
 fn format_count_row(row: &CountRow) -> String {
     let change = row.format_percent_change().map(|change| format!(" ({change})"));
-    format!("{}: {}{}", row.name, text::counted(row.figure.count, "object"), change.unwrap_or_default())
+    format!("{}: {}{}", row.name, text::format_count_with_noun(row.figure.count, "object"), change.unwrap_or_default())
 }
 
 fn format_citation(object: &CitedObject) -> String {
@@ -289,7 +289,7 @@ fn format_citation(object: &CitedObject) -> String {
 
 fn format_occurrences(spread: &Occurrences) -> String {
     let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", format_citation(object))).collect();
-    format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.format_reporters())
+    format!("{} from {}{examples}", text::format_count_with_noun(spread.objects.count, "object"), spread.format_reporters())
 }
 
 /// Escapes Markdown, so that untrusted text cannot create links, images or markup.

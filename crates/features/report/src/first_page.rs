@@ -12,7 +12,7 @@ use cresset_ui::text;
 
 use crate::activity::DailyCount;
 use crate::draft::{DraftTexts, EntryState};
-use crate::entries::{CollectedEntry, EntryCollector, EntryKind, NewEntry, cleaned_lines};
+use crate::entries::{CollectedEntry, EntryCollector, EntryKind, NewEntry, split_and_sanitise_lines};
 use crate::overview::{Affected, AffectedSector, ConstituentCount, KeyPoint};
 use crate::selection::ActivitySelection;
 
@@ -50,7 +50,7 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
         let members = find_organisations_in_sector(&constituents, name);
         let sector = AffectedSector {
             entry: format!("sector:{name}"),
-            name: text::sector_name(name),
+            name: text::humanise_sector_name(name),
             warnings,
             objects: selection.to_linked_count(objects),
             constituents: opener.counts_constituents.then_some(members.len()),
@@ -197,5 +197,5 @@ fn parse_list_items(text: &str) -> Vec<String> {
     let strip_bullet = |line: &String| {
         ["- ", "* ", "• "].iter().find_map(|bullet| line.strip_prefix(bullet)).unwrap_or(line).to_owned()
     };
-    cleaned_lines(text).iter().map(strip_bullet).collect()
+    split_and_sanitise_lines(text).iter().map(strip_bullet).collect()
 }

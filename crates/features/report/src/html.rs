@@ -129,7 +129,7 @@ impl ReportSections {
     /// Whom an entry concerns.
     fn describe_concerned(&self, id: &str) -> Option<String> {
         let entry = self.report.find_entry(id).filter(|entry| entry.constituents > 0)?;
-        Some(format!("Concerns {}", text::counted(entry.constituents, "constituent")))
+        Some(format!("Concerns {}", text::format_count_with_noun(entry.constituents, "constituent")))
     }
 
     fn assessment_paragraphs(&self) -> Vec<String> {

@@ -6,7 +6,7 @@ use cresset_analysis::exploited::{Vulnerability, VulnerabilityCatalogue};
 use cresset_constituents::ConcernService;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::catalog::title;
+use cresset_hub::catalog::extract_short_title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
@@ -107,7 +107,7 @@ impl<'a> ReportObjectReader<'a> {
         limit: usize,
     ) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
         let newest = objects
-            .matching_objects(self.snapshot, self.countries, self.now)
+            .find_matching_objects(self.snapshot, self.countries, self.now)
             .filter(|(stats, _)| !self.is_dropped(&stats.uuid))
             .take(limit);
         newest.filter_map(|(stats, _)| self.open(&stats.uuid).transpose()).collect()
@@ -119,7 +119,7 @@ impl<'a> ReportObjectReader<'a> {
         objects: &ActivitySelection,
         limit: usize,
     ) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
-        let facts = objects.matching_objects(self.snapshot, self.countries, self.now).map(|(stats, _)| stats);
+        let facts = objects.find_matching_objects(self.snapshot, self.countries, self.now).map(|(stats, _)| stats);
         let mut newest = Vec::from_iter(facts.filter(|stats| !self.is_dropped(&stats.uuid)).take(EXAMPLE_CANDIDATES));
         newest.sort_by_cached_key(|stats| {
             stats.visible_keys(Some(self.audience), self.now).nth(SMALL_TERMS_MAX).is_some()
@@ -152,7 +152,7 @@ impl<'a> ReportObjectReader<'a> {
     pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
         let Some(handle) = self.reader.list_version_handles(uuid)?.pop() else { return Ok(None) };
         self.reader
-            .open_superseded_heading(&handle)?
+            .open_heading_unlogged(&handle)?
             .map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
 
@@ -195,7 +195,7 @@ impl<'a> ReportObjectReader<'a> {
     ) -> AudienceFilteredObject<'a> {
         // Take the title from the narrowed view, so that it cannot come from a withheld unit.
         let schema = self.context.access.formats().schema(&view.share().media_type);
-        let title = escape_untrusted(&title(schema, view.units()));
+        let title = escape_untrusted(&extract_short_title(schema, view.units()));
         let citation = CitedObject {
             uuid: handle.object.uuid.hyphenated(),
             title: if title.trim().is_empty() { UNTITLED.to_owned() } else { title },
@@ -305,7 +305,7 @@ impl ReportInputTracker {
     }
 
     /// Returns each condition as a tag predicate and value.
-    pub(crate) fn conditions(&self) -> BTreeSet<(String, String)> {
+    pub(crate) fn list_handling_conditions(&self) -> BTreeSet<(String, String)> {
         let destroy_by = self.destroy_by.map(|limit| ("destroy-by".to_owned(), format_utc_time(limit.0)));
         self.conditions.iter().cloned().chain(destroy_by).collect()
     }

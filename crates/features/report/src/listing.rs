@@ -70,7 +70,7 @@ impl ReportObjectPage {
         let page = page.max(1);
         let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
 
-        for (stats, indicators) in selection.matching_objects(snapshot, &countries, context.hub.now().0) {
+        for (stats, indicators) in selection.find_matching_objects(snapshot, &countries, context.hub.now().0) {
             if listing.total / PAGE_SIZE + 1 == page {
                 let country = countries.get(stats.source.hub).map(str::to_owned);
                 let object = ListedObject::load(context, reader, stats)?;
@@ -91,17 +91,17 @@ impl ListedObject {
         let Some(handle) = newest.filter(|version| version.is_withdrawn == stats.withdrawn.is_some()) else {
             return Ok(None);
         };
-        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
+        let Some(grant) = reader.decide_grant_uncached(&handle)? else { return Ok(None) };
 
         let class = if handle.is_withdrawn { context.withdrawals.latest_withdrawal_class(&stats.uuid)? } else { None };
         let has_title = !handle.is_withdrawn || class == Some(Class::Error);
-        let title = reader.describe(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
+        let title = reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
         Ok(Some(Self {
             uuid: stats.uuid.hyphenated(),
             title: title.map(str::to_owned),
             tlp: grant.strictest_tlp(),
             country: None,
-            imported_from: if stats.source.hub.is_some() { reader.import_origin_label(&handle, &grant)? } else { None },
+            imported_from: if stats.source.hub.is_some() { reader.describe_import_origin(&handle, &grant)? } else { None },
             format: stats.format.to_owned(),
             time: stats.withdrawn.unwrap_or(stats.time).0,
             reported: stats.reported.0,

@@ -243,7 +243,7 @@ impl Report {
 
     /// The author, such as `National cyber hub of Austria`.
     pub fn author(&self) -> String {
-        format!("National cyber hub of {}", text::country(&self.country))
+        format!("National cyber hub of {}", text::look_up_country_name(&self.country))
     }
 
     pub(crate) fn key_points_heading(&self) -> String {
@@ -287,14 +287,14 @@ impl<T> TruncatedList<T> {
 impl CitedObject {
     /// The name of the sharing hub's country.
     pub fn source_country_name(&self) -> String {
-        text::source(self.country.as_deref())
+        text::format_source_country(self.country.as_deref())
     }
 }
 
 impl ReportedAlert {
     /// The affected countries and sectors, by name.
     pub fn format_affected(&self) -> String {
-        let names = self.countries.iter().map(text::country).chain(self.sectors.iter().map(text::sector_name));
+        let names = self.countries.iter().map(text::look_up_country_name).chain(self.sectors.iter().map(text::humanise_sector_name));
         names.collect::<Vec<_>>().join(", ")
     }
 }
@@ -318,13 +318,13 @@ impl Occurrences {
     pub fn format_reporters(&self) -> String {
         match self.independent_sources {
             0 => self.format_countries(),
-            sources => format!("{}: {}", self.format_countries(), SourceGroups::describe(sources, self.hubs)),
+            sources => format!("{}: {}", self.format_countries(), SourceGroups::describe_counts(sources, self.hubs)),
         }
     }
 
     /// The comma-separated country names.
     pub fn format_countries(&self) -> String {
-        let names: Vec<String> = self.countries.iter().map(text::country).collect();
-        if names.is_empty() { text::source(None) } else { names.join(", ") }
+        let names: Vec<String> = self.countries.iter().map(text::look_up_country_name).collect();
+        if names.is_empty() { text::format_source_country(None) } else { names.join(", ") }
     }
 }

@@ -60,7 +60,7 @@ impl AffectedSector {
     pub fn format_mentions(&self) -> String {
         let counts = [(self.warnings as u64, "open warning"), (self.objects.count, "object")];
         let parts = Vec::from_iter(
-            counts.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| text::counted(count, noun)),
+            counts.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| text::format_count_with_noun(count, noun)),
         );
         if parts.is_empty() { "a key point".to_owned() } else { parts.join(", ") }
     }
@@ -75,13 +75,13 @@ impl ConstituentCount {
                 .to_owned(),
             all => format!(
                 "Constituents concerned: {bound}{} of the {} with registered products or networks.",
-                text::number(self.concerned),
-                text::number(all)
+                text::format_number(self.concerned),
+                text::format_number(all)
             ),
         };
         match self.in_sectors {
             0 => concerned,
-            count => format!("{concerned} The sectors named have {}.", text::counted(count, "constituent")),
+            count => format!("{concerned} The sectors named have {}.", text::format_count_with_noun(count, "constituent")),
         }
     }
 }

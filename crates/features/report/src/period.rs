@@ -39,7 +39,7 @@ impl ReportPeriod {
             first_day,
             last_day,
             first_known_day: (now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS),
-            selection: ActivitySelection::default().for_audience(audience).reported_during(span),
+            selection: ActivitySelection::default().for_audience(audience).with_reported_span(span),
             counts: snapshot.count_by_day(Some(audience), last_day + 1, now),
         }
     }
@@ -89,7 +89,7 @@ impl ReportPeriod {
             let objects = counts.map(|count| count.objects).sum();
             let figure = self
                 .selection
-                .reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)
+                .with_reported_span(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)
                 .to_linked_count(objects);
             rows.push(CountRow { name: text::format_day_number(day), figure, before: None });
         }
@@ -99,14 +99,14 @@ impl ReportPeriod {
     pub(crate) fn rank_sectors(&self) -> Vec<CountRow> {
         self.rank_by(
             |count| count.sectors.iter(),
-            |sector| (text::sector_name(sector), self.selection.with_sectors([sector])),
+            |sector| (text::humanise_sector_name(sector), self.selection.with_sectors([sector])),
         )
     }
 
     pub(crate) fn rank_countries(&self, countries: &HubCountries) -> Vec<CountRow> {
         self.rank_by(
             |count| [countries.get(count.hub)],
-            |country| (text::source(country), self.selection.with_countries([country])),
+            |country| (text::format_source_country(country), self.selection.with_countries([country])),
         )
     }
 

@@ -43,7 +43,7 @@ impl CandidateRanking {
     pub(crate) fn add_if_exploited(&mut self, opener: &ReportObjectReader<'_>, key: ActivityTermKey, objects: &[u32]) {
         if opener.find_exploited(key).is_some() {
             // The inverted key ranks the newer CVE first in a tie.
-            let countries = countries_of(opener, objects).len();
+            let countries = list_source_countries(opener, objects).len();
             self.add(countries, !key.0, || key.to_cve_id(), &[key], objects);
         }
     }
@@ -124,7 +124,7 @@ fn count_countries_if_several(opener: &ReportObjectReader<'_>, objects: &[u32]) 
     if objects.len() < 2 {
         return None;
     }
-    let countries = countries_of(opener, objects).len();
+    let countries = list_source_countries(opener, objects).len();
     (countries > 1).then_some(countries)
 }
 
@@ -134,7 +134,7 @@ fn hash_object_ids(opener: &ReportObjectReader<'_>, objects: &[u32]) -> u64 {
     hash(&Vec::from_iter(ids))
 }
 
-pub(crate) fn countries_of<'a>(opener: &ReportObjectReader<'a>, objects: &[u32]) -> BTreeSet<&'a str> {
+pub(crate) fn list_source_countries<'a>(opener: &ReportObjectReader<'a>, objects: &[u32]) -> BTreeSet<&'a str> {
     let ReportObjectReader { snapshot, countries, .. } = *opener;
     let mut classes =
         Vec::from_iter(objects.iter().filter_map(|object| Some(snapshot.live.get(*object as usize)?.class)));

@@ -42,7 +42,7 @@ struct Paging {
 
 impl ReportService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn build_openapi() -> OpenApi {
         router().into_openapi()
     }
 }

@@ -134,12 +134,12 @@ impl ActivitySelection {
     }
 
     /// Selects the objects that arrived within `span`, whenever they were reported.
-    pub fn arrived_during(&self, span: Range<u64>) -> Self {
+    pub fn with_arrival_span(&self, span: Range<u64>) -> Self {
         Self { span, reported: ALWAYS, ..self.clone() }
     }
 
     /// Selects the objects that were reported within `span`. None of them arrived before it.
-    pub fn reported_during(&self, span: Range<u64>) -> Self {
+    pub fn with_reported_span(&self, span: Range<u64>) -> Self {
         Self { span: span.start..u64::MAX, reported: span, ..self.clone() }
     }
 
@@ -190,7 +190,7 @@ impl ActivitySelection {
     /// Describes the time range, for display.
     pub fn describe_period(&self) -> String {
         if self.reported == ALWAYS {
-            text::sentence(format_day_range(&self.span))
+            text::capitalise_first_letter(format_day_range(&self.span))
         } else if self.reported.start == 0 {
             let reported_before = text::format_day_number(self.reported.end / SECONDS_PER_DAY);
             format!("Received {}, and reported before {}", format_day_range(&self.span), reported_before)
@@ -206,9 +206,9 @@ impl ActivitySelection {
             (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
         };
         let conditions = [
-            list("Source", &self.countries, &|code| text::source(Some(code).filter(|code| *code != UNNAMED))),
-            list("Sector", &self.sectors, &|name| text::sector_name(name)),
-            list("Format", &self.formats, &text::format_title),
+            list("Source", &self.countries, &|code| text::format_source_country(Some(code).filter(|code| *code != UNNAMED))),
+            list("Sector", &self.sectors, &|name| text::humanise_sector_name(name)),
+            list("Format", &self.formats, &text::humanise_format_name),
             self.has_indicators.then(|| "With indicators for detection".to_owned()),
             self.terms.first().map(|_| "With the same campaign, value or vulnerability".to_owned()),
             self.min_tlp.map(|tlp| format!("With a part that counts as {tlp}")),
@@ -221,7 +221,7 @@ impl ActivitySelection {
     }
 
     /// The objects, newest first, each with the number of its indicators.
-    pub(crate) fn matching_objects<'c>(
+    pub(crate) fn find_matching_objects<'c>(
         &'c self,
         snapshot: &'c ActivitySnapshot,
         countries: &'c HubCountries,
@@ -285,8 +285,8 @@ impl ActivitySelection {
         now: u64,
     ) -> Box<dyn Iterator<Item = &'c CountedObject> + 'c> {
         let (entries, places) = match self.is_withdrawn {
-            true => (&snapshot.withdrawn, snapshot.range_withdrawn_in(&self.span)),
-            false => (&snapshot.live, snapshot.range_arrived_in(&self.span)),
+            true => (&snapshot.withdrawn, snapshot.find_withdrawal_index_range(&self.span)),
+            false => (&snapshot.live, snapshot.find_arrival_index_range(&self.span)),
         };
 
         if let Some(holders) = self.look_up_terms_in_index(snapshot, &places, now) {
@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn a_query_is_read_back_and_a_bad_one_names_its_parameter() {
         let all = ActivitySelection::default()
-            .reported_during(5..9)
+            .with_reported_span(5..9)
             .with_min_tlp(Tlp::Green)
             .with_countries([Some("EE"), None])
             .with_sectors(["energy"]);

@@ -65,7 +65,7 @@ impl ReportService {
     }
 
     /// Sets the console address used for links in reports.
-    pub fn set_console_url(&self, console: &str) {
+    pub fn set_console_url_once(&self, console: &str) {
         self.console.get_or_init(|| console.to_owned());
     }
 
@@ -168,7 +168,7 @@ impl ReportService {
         let now = self.context.hub.now().0;
         request.validate(now)?;
         let entry = match &change.entry {
-            Some(entry) => Some(entry.normalise()?),
+            Some(entry) => Some(entry.validate_and_normalise()?),
             None => None,
         };
 
@@ -294,10 +294,10 @@ fn apply_change(
         *draft = Draft { revision: draft.revision + 1, ..Draft::default() };
     }
     if let Some(texts) = &change.texts {
-        texts.apply(draft)?;
+        texts.apply_to_draft(draft)?;
     }
     if let Some(entry) = &change.entry {
-        entry.apply(draft, basis, pins)?;
+        entry.apply_to_draft(draft, basis, pins)?;
     }
     if *draft != before {
         draft.changed = Some(now);
@@ -311,5 +311,5 @@ fn apply_unsaved_change(draft: &mut Draft, mut change: EntryChange) -> Result<()
     if change.state == Some(EntryState::Dropped) && draft.entry_state(&change.id) == EntryState::Pinned {
         change.state = None;
     }
-    change.apply(draft, None, &[])
+    change.apply_to_draft(draft, None, &[])
 }

@@ -15,7 +15,7 @@ impl Report {
 
         // These arrived in the period, but are dated before it.
         if self.older.count > 0 {
-            sentences.push(format!("Added, but not counted: {}.", text::counted(self.older.count, "older report")));
+            sentences.push(format!("Added, but not counted: {}.", text::format_count_with_noun(self.older.count, "older report")));
         }
         sentences.push(self.summarise_warnings());
 
@@ -26,8 +26,8 @@ impl Report {
     }
 
     fn summarise_top_sector(&self) -> Option<String> {
-        let sector = self.leading_sector()?;
-        let objects = text::counted(sector.figure.count, "object");
+        let sector = self.find_most_named_sector()?;
+        let objects = text::format_count_with_noun(sector.figure.count, "object");
         Some(format!("The sector named most often is {}, in {objects}.", sector.name))
     }
 
@@ -35,7 +35,7 @@ impl Report {
     fn summarise_top_burst(&self) -> Option<String> {
         let burst = self.bursts.found.first()?;
         let subject = burst.format_label();
-        let count = text::number(burst.objects.count);
+        let count = text::format_number(burst.objects.count);
         Some(format!("A burst stands out. {subject}: {count} in a week, usually {}.", burst.usual))
     }
 
@@ -54,10 +54,10 @@ impl Report {
         }
 
         let comparison = match self.objects.format_percent_change() {
-            Some(change) => format!(" ({change} compared with the previous {})", text::counted(self.days, "day")),
+            Some(change) => format!(" ({change} compared with the previous {})", text::format_count_with_noun(self.days, "day")),
             None => String::new(),
         };
-        format!("Reported in the period: {}{comparison}.", text::counted(objects, "object"))
+        format!("Reported in the period: {}{comparison}.", text::format_count_with_noun(objects, "object"))
     }
 
     fn summarise_warnings(&self) -> String {
@@ -66,11 +66,11 @@ impl Report {
         };
 
         let verb = if self.warnings.total == 1 { "is" } else { "are" };
-        let open = text::counted(self.warnings.total, "warning");
+        let open = text::format_count_with_noun(self.warnings.total, "warning");
         format!("{open} {verb} open; the highest severity is {worst}.")
     }
 
-    fn leading_sector(&self) -> Option<&CountRow> {
+    fn find_most_named_sector(&self) -> Option<&CountRow> {
         let (first, others) = self.sectors.split_first()?;
         let second = others.first().map_or(0, |row| row.figure.count);
         let is_kept = self.affected.sectors.iter().any(|sector| sector.name == first.name);
@@ -81,7 +81,7 @@ impl Report {
 impl CountRow {
     /// The change from the preceding period, such as `+12%`, if that had enough objects.
     pub fn format_percent_change(&self) -> Option<String> {
-        self.before.filter(|before| *before >= COMPARED_MIN).map(|before| text::change(self.figure.count, before))
+        self.before.filter(|before| *before >= COMPARED_MIN).map(|before| text::format_percent_change(self.figure.count, before))
     }
 
     /// [`Self::format_percent_change`], or a dash.
@@ -94,7 +94,7 @@ impl LabelOrigin {
     /// Names the parts, as in `open warnings; objects of the period (2)`.
     pub fn describe_parts(&self) -> String {
         let parts = self.parts.iter().map(|part| match &part.objects {
-            Some(objects) => format!("{} ({})", part.name, text::number(objects.count)),
+            Some(objects) => format!("{} ({})", part.name, text::format_number(objects.count)),
             None => part.name.clone(),
         });
         let parts = Vec::from_iter(parts).join("; ");

@@ -25,8 +25,8 @@ pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: 
     extension.append_escaped_field("act", record.action());
     // `cs1` and `cn1` are a custom string and number, which we label. The id is too long for the standard
     // `externalId`. Of two records with the same id, the higher revision wins.
-    extension.add_labelled("cs1", "id", record.id());
-    extension.add_labelled("cn1", "revision", stamp.revision);
+    extension.add_labelled_field("cs1", "id", record.id());
+    extension.add_labelled_field("cn1", "revision", stamp.revision);
     if let Some(content) = &record.content {
         extension.add_indicator_fields(content);
     }
@@ -53,11 +53,11 @@ impl CefExtension {
     /// Event Format (CEF): its value, type, sharing label (TLP) and source, when it was seen, and its comment.
     fn add_indicator_fields(&mut self, content: &SiemIndicator) {
         // CEF has no keys for these, so use its custom strings `cs2` to `cs5`, each with a label that names it.
-        self.add_labelled("cs2", "value", &content.value);
-        self.add_labelled("cs3", "type", &content.type_name);
-        self.add_labelled("cs4", "tlp", content.tlp);
+        self.add_labelled_field("cs2", "value", &content.value);
+        self.add_labelled_field("cs3", "type", &content.type_name);
+        self.add_labelled_field("cs4", "tlp", content.tlp);
         if let Some(provider) = &content.provider {
-            self.add_labelled("cs5", "provider", provider);
+            self.add_labelled_field("cs5", "provider", provider);
         }
         self.add_standard_value_fields(content);
 
@@ -94,12 +94,12 @@ impl CefExtension {
     fn add_host(&mut self, host: &Host) {
         match host {
             Host::Address(IpAddr::V4(address)) => self.append_escaped_field("dst", address),
-            Host::Address(IpAddr::V6(address)) => self.add_labelled("c6a3", "Destination IPv6 Address", address),
+            Host::Address(IpAddr::V6(address)) => self.add_labelled_field("c6a3", "Destination IPv6 Address", address),
             Host::Domain(name) => self.append_escaped_field("dhost", name),
         }
     }
 
-    fn add_labelled(&mut self, key: &str, label: &str, value: impl ToString) {
+    fn add_labelled_field(&mut self, key: &str, label: &str, value: impl ToString) {
         self.append_escaped_field(&format!("{key}Label"), label);
         self.append_escaped_field(key, value);
     }

@@ -68,7 +68,7 @@ impl SiemConfig {
     }
 
     /// Describes the server and its index for display, with any embedded credentials removed.
-    pub fn url_without_credentials(&self) -> String {
+    pub fn describe_destination(&self) -> String {
         let url = self.url.trim_end_matches('/');
         let url = url.rsplit_once('@').map_or(url, |(_, host)| host);
         match (self.splunk_server(), &self.index) {
@@ -89,7 +89,7 @@ pub fn validate_names_and_indexes(configs: &[SiemConfig]) -> Result<(), (String,
             SiemError::Setting("`name` must have 1 to 64 letters, digits, `-`, `_` or `.`")
         } else if !names.insert(&config.name) {
             SiemError::Duplicate("`name`")
-        } else if !config.is_syslog() && !indices.insert(config.url_without_credentials()) {
+        } else if !config.is_syslog() && !indices.insert(config.describe_destination()) {
             SiemError::Duplicate("`url` and `index`")
         } else {
             continue;

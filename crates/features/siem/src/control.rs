@@ -10,9 +10,9 @@ use crate::gateway::SiemGateway;
 use crate::status::StreamList;
 
 pub(crate) fn routes(siem: Arc<SiemGateway>) -> Router {
-    Router::new().route("/v1/siem", get(handle_list)).with_state(siem)
+    Router::new().route("/v1/siem", get(list_streams)).with_state(siem)
 }
 
-async fn handle_list(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
+async fn list_streams(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
     Json(siem.status())
 }

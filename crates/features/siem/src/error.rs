@@ -77,12 +77,12 @@ impl Diagnostic for SiemError {
             // The server has rejected a request: OpenSearch or Elasticsearch here, Splunk below.
             Self::Refused { action, status, kind, .. } => {
                 let kind = kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default();
-                let hint = search_engine_hint(*status).map(str::to_owned);
+                let hint = suggest_search_engine_remedy(*status).map(str::to_owned);
                 Problem { message: format!("cannot {action}: HTTP {status}{kind}"), hint }
             }
             Self::Splunk { status, code, .. } => {
                 let code_suffix = code.map(|code| format!(", code {code}")).unwrap_or_default();
-                let hint = splunk_hint(*status, *code).map(str::to_owned);
+                let hint = suggest_splunk_remedy(*status, *code).map(str::to_owned);
                 Problem { message: format!("Splunk accepts no events: HTTP {status}{code_suffix}"), hint }
             }
 
@@ -116,7 +116,7 @@ impl SiemError {
     }
 }
 
-fn search_engine_hint(status: StatusCode) -> Option<&'static str> {
+fn suggest_search_engine_remedy(status: StatusCode) -> Option<&'static str> {
     Some(match status {
         StatusCode::UNAUTHORIZED => "check `user` and `key_file`",
         StatusCode::FORBIDDEN => "the user must be allowed to write and manage the index, and to add its template",
@@ -126,7 +126,7 @@ fn search_engine_hint(status: StatusCode) -> Option<&'static str> {
     })
 }
 
-fn splunk_hint(status: StatusCode, code: Option<u64>) -> Option<&'static str> {
+fn suggest_splunk_remedy(status: StatusCode, code: Option<u64>) -> Option<&'static str> {
     Some(match (status, code) {
         (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => "`key_file` must hold a token that is enabled",
         (StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS, _) => "the server is overloaded",

@@ -112,7 +112,7 @@ impl ObjectDeliveryState {
     /// The record numbers (slots) that may hold a value at the target.
     pub(crate) fn occupied_slots(&self) -> BTreeSet<u64> {
         match &self.placement {
-            Some(placement) if self.inputs.is_some() => placement.slots().into_values().collect(),
+            Some(placement) if self.inputs.is_some() => placement.decode_slots().into_values().collect(),
             _ => (0..self.slots).collect(),
         }
     }

@@ -27,13 +27,13 @@ pub(crate) fn describe_mismatches(mappings: &Value) -> Option<String> {
     // Without a template, a new string field becomes `text`.
     let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
 
-    let mismatches = FIELDS.iter().filter_map(|(path, types)| describe_field(mappings, path, types, adds_keywords));
+    let mismatches = FIELDS.iter().filter_map(|(path, types)| describe_field_mismatch(mappings, path, types, adds_keywords));
     let problems: Vec<String> = mismatches.take(NAMED_MAX).collect();
     if problems.is_empty() { None } else { Some(problems.join("; ")) }
 }
 
 /// Describes the field at `path` if it has none of the usable types, and will not get one automatically.
-fn describe_field(mappings: &Value, path: &str, usable_types: &[&str], adds_keywords: bool) -> Option<String> {
+fn describe_field_mismatch(mappings: &Value, path: &str, usable_types: &[&str], adds_keywords: bool) -> Option<String> {
     let field = path.split('.').try_fold(mappings, |parent, name| parent.get("properties")?.get(name));
     let found = match field.and_then(|field| field.get("type")?.as_str()) {
         Some(found) if usable_types.contains(&found) => return None,

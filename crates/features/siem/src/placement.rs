@@ -31,7 +31,7 @@ impl SlotPlacement {
         Self { version, view, runs }
     }
 
-    pub(crate) fn slots(&self) -> SlotsByPosition {
+    pub(crate) fn decode_slots(&self) -> SlotsByPosition {
         self.runs.iter().flat_map(|&(start, first, length)| (start..start + length).zip(first..)).collect()
     }
 }
@@ -45,6 +45,6 @@ mod tests {
         let slots = SlotsByPosition::from([(0, 0), (1, 1), (2, 3), (3, 4), (5, 5), (6, 2)]);
         let placement = SlotPlacement::new(1, 2, &slots);
         assert_eq!(placement.runs, [(0, 0, 2), (2, 3, 2), (5, 5, 1), (6, 2, 1)]);
-        assert_eq!(placement.slots(), slots);
+        assert_eq!(placement.decode_slots(), slots);
     }
 }

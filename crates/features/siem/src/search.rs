@@ -218,7 +218,7 @@ impl SearchEngine {
     }
 
     fn build_request(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
-        let request = self.remote.request_with_query(method, path, query).timeout(REQUEST_TIMEOUT);
+        let request = self.remote.build_request_with_query(method, path, query).timeout(REQUEST_TIMEOUT);
         match &self.authorization {
             Some(value) => request.header(AUTHORIZATION, value),
             None => request,
@@ -253,7 +253,7 @@ fn collect_throttled_and_rejected<'r>(
     let mut throttled = Vec::new();
     for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(results) {
         let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
-        let kind = error_type(&outcome.error);
+        let kind = extract_sanitised_error_type(&outcome.error);
         let is_document_error = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
         match status {
             _ if status.is_success() => {}
@@ -279,11 +279,11 @@ fn parse_response<'a, T: Deserialize<'a>>(
         return serde_json::from_slice(&response.body).map_err(|_| SiemError::Response);
     }
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let kind = body.get("error").and_then(error_type);
+    let kind = body.get("error").and_then(extract_sanitised_error_type);
     Err(SiemError::Refused { action, status: response.status, kind, retry_after: parse_retry_after(&response.headers) })
 }
 
-fn error_type(error: &Value) -> Option<String> {
+fn extract_sanitised_error_type(error: &Value) -> Option<String> {
     let is_plain = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
     Some(error.get("type")?.as_str()?.chars().take_while(is_plain).take(ERROR_TYPE_CHARS_MAX).collect())
 }

@@ -89,11 +89,11 @@ impl IndicatorSelector<'_> {
         }
 
         let Some(authorised) = self.reader.open(&handle)? else { return withdraw_all() };
-        self.plan_opened_object(&authorised, before, inputs, now)
+        self.assess_and_plan_object_update(&authorised, before, inputs, now)
     }
 
     /// Assesses an object's indicators and plans its SIEM records. `inputs` is a digest of all that determines them.
-    fn plan_opened_object(
+    fn assess_and_plan_object_update(
         &self,
         authorised: &AuthorisedView,
         before: &ObjectDeliveryState,
@@ -112,7 +112,7 @@ impl IndicatorSelector<'_> {
 
         // In turn, a change of this object may change the scores of those others.
         if self.config.min_score > 0 && before.inputs != inputs {
-            plan.related = self.detector.objects_sharing_values(decisions.iter().map(|(indicator, _)| indicator))?;
+            plan.related = self.detector.find_objects_sharing_values(decisions.iter().map(|(indicator, _)| indicator))?;
             plan.related.remove(&authorised.handle().object.uuid);
         }
         Ok(plan)
@@ -233,7 +233,7 @@ impl IndicatorSelector<'_> {
         };
 
         // If the visible content is unchanged, every value is still at the same position.
-        let slots = placement.slots();
+        let slots = placement.decode_slots();
         if placement.view == self.digest_view(authorised, values) {
             return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
         }
@@ -275,7 +275,7 @@ impl IndicatorSelector<'_> {
     ) -> Result<Vec<ViewValue>, StoreError> {
         let versions = self.reader.list_version_handles(object)?;
         for handle in versions.iter().filter(|stored| stored.object.version.0 == placement.version) {
-            let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
+            let Some(authorised) = self.reader.open_version_unlogged(handle)? else { continue };
             let view = authorised.view();
             let all: Vec<Indicator> = indicators(self.formats.schema(&view.share().media_type), view).collect();
             let values = self.list_values(&authorised, all.iter());

@@ -46,8 +46,8 @@ impl SiemSink {
     pub(crate) async fn prepare_and_identify_target(&self, config: &SiemConfig) -> Result<String, SiemError> {
         match self {
             Self::Search(engine) => engine.ensure_index().await,
-            Self::Splunk(collector) => collector.check_token().await.map(|()| config.url_without_credentials()),
-            Self::Syslog(server) => server.probe().await.map(|()| config.url_without_credentials()),
+            Self::Splunk(collector) => collector.check_token().await.map(|()| config.describe_destination()),
+            Self::Syslog(server) => server.probe().await.map(|()| config.describe_destination()),
         }
     }
 

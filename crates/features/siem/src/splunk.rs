@@ -68,7 +68,7 @@ impl Splunk {
 
     /// Checks the token with an empty request, because the collector's health check accepts any token.
     pub(crate) async fn check_token(&self) -> Result<(), SiemError> {
-        match self.post(String::new()).await {
+        match self.post_events(String::new()).await {
             Err(SiemError::Splunk { code: Some(NO_DATA), .. }) => Ok(()),
             outcome => outcome,
         }
@@ -79,10 +79,10 @@ impl Splunk {
         for record in records {
             batch.push_str(&self.format_event(record, stamp));
             if batch.len() >= BATCH_BYTES {
-                self.post(std::mem::take(&mut batch)).await?;
+                self.post_events(std::mem::take(&mut batch)).await?;
             }
         }
-        if batch.is_empty() { Ok(()) } else { self.post(batch).await }
+        if batch.is_empty() { Ok(()) } else { self.post_events(batch).await }
     }
 
     fn format_event(&self, record: &SiemRecord, stamp: DeliveryStamp) -> String {
@@ -97,10 +97,10 @@ impl Splunk {
         format!("{}\n", serde_json::json!(event))
     }
 
-    async fn post(&self, body: String) -> Result<(), SiemError> {
+    async fn post_events(&self, body: String) -> Result<(), SiemError> {
         let request = self
             .remote
-            .request(Method::POST, "services/collector/event")
+            .build_request(Method::POST, "services/collector/event")
             .timeout(REQUEST_TIMEOUT)
             .header(AUTHORIZATION, &self.authorization)
             .header(CONTENT_TYPE, "application/json")

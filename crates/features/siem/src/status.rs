@@ -74,7 +74,7 @@ impl SharedStreamStatus {
         let schedule = ConnectorSchedule::from_interval_s(POLL_S).with_retry_max(RETRY_MAX_S);
         let name = config.name.clone();
         let account = config.account.clone();
-        let destination = config.url_without_credentials();
+        let destination = config.describe_destination();
         let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
         let handle = ConnectorHandle::new(hub, "siem", &config.name, ConnectorDirection::Push, schedule);
         Self { handle, own: Arc::new(own.into()) }
@@ -82,7 +82,7 @@ impl SharedStreamStatus {
 
     pub(crate) fn get(&self) -> StreamStatus {
         let own = self.own.lock().clone();
-        StreamStatus { last_success: self.handle.status().last_success, error: self.handle.failure(), ..own }
+        StreamStatus { last_success: self.handle.status().last_success, error: self.handle.last_failure(), ..own }
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut StreamStatus)) {

@@ -95,7 +95,7 @@ impl Connector for SiemStream {
 
     fn refresh_backlog(&mut self) {
         // Ignore a database error here, because the next step reports it.
-        let _ = block_in_place(|| self.update_status());
+        let _ = block_in_place(|| self.update_backlog_and_status());
     }
 }
 
@@ -115,16 +115,16 @@ impl SiemStream {
 
     /// Syncs one page of the change feed and one of the pass over all objects. Returns whether more work is ready. Cancel-safe.
     pub(crate) async fn sync_next_page(&mut self) -> Result<bool, SiemError> {
-        let outcome = self.deliver_changes().await;
+        let outcome = self.deliver_page_then_purge().await;
         if matches!(outcome, Err(SiemError::Store(_))) {
             self.sweep.schedule_full_pass();
         }
-        block_in_place(|| self.update_status()).map_err(SiemError::from).and(outcome)
+        block_in_place(|| self.update_backlog_and_status()).map_err(SiemError::from).and(outcome)
     }
 
     /// Brings the next objects up to date at the target. Returns whether more work is ready.
-    async fn deliver_changes(&mut self) -> Result<bool, SiemError> {
-        block_in_place(|| self.update_status())?;
+    async fn deliver_page_then_purge(&mut self) -> Result<bool, SiemError> {
+        block_in_place(|| self.update_backlog_and_status())?;
         let target = self.reuse_or_connect_sink().await?;
         let mut progress = block_in_place(|| self.ledger.load_progress())?;
         let PageOutcome { has_account, has_more } = self.deliver_page(&target, &mut progress).await?;
@@ -162,8 +162,8 @@ impl SiemStream {
 
         // Unchanged objects can be affected too, as by a new allowlist of harmless values. The sweep rechecks all
         // objects, a page in each round.
-        self.sweep.request_pass_if_allowlist_changed(self.context.publisher.benign().current_guard().generation());
-        let swept = block_in_place(|| self.sweep.load_next_page(&self.context.access, &self.ledger))?;
+        self.sweep.request_pass_if_allowlist_changed(self.context.publisher.benign().get_or_rebuild_guard().generation());
+        let swept = block_in_place(|| self.sweep.start_pass_and_load_page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
 
         // Add the objects that were scheduled for now, for example because an indicator expires.
@@ -199,7 +199,7 @@ impl SiemStream {
     ) -> Result<bool, SiemError> {
         loop {
             // The account is resolved for each batch. Without one, the batch withdraws its objects' records.
-            let principal = self.resolve_principal(progress);
+            let principal = self.resolve_and_pin_principal(progress);
             let has_account = principal.is_some();
             let permit = self.context.access.acquire_permit(ReadLane::Bulk).await;
             let batch = block_in_place(|| self.plan_next_batch(principal, &target.id, &mut objects))?;
@@ -228,7 +228,7 @@ impl SiemStream {
     }
 
     /// Resolves the stream's account. Returns `None` if it is unknown or disabled, and all indicators are then withdrawn.
-    fn resolve_principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
+    fn resolve_and_pin_principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
         let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
         let account = pin.resolve_and_pin(&self.context.accounts.snapshot(), &self.config.account).ok()?;
         progress.account_setting = pin.setting;
@@ -261,7 +261,7 @@ impl SiemStream {
         }
 
         // Without an account there is no reader and no selector, and every record is withdrawn.
-        let Some(reader) = &reader else { return fill_batch(None, &self.ledger, &mut self.sweep, hub, objects) };
+        let Some(reader) = &reader else { return fill_batch_and_schedule_rechecks(None, &self.ledger, &mut self.sweep, hub, objects) };
 
         // Score the indicators, taking reports of false positives into account, and select those to send.
         let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
@@ -271,7 +271,7 @@ impl SiemStream {
         }
         let selector =
             IndicatorSelector { reader, detector, hub, formats: access.formats(), config: &self.config, target };
-        fill_batch(Some(&selector), &self.ledger, &mut self.sweep, hub, objects)
+        fill_batch_and_schedule_rechecks(Some(&selector), &self.ledger, &mut self.sweep, hub, objects)
     }
 
     /// Records the in-flight state, sends the batch, and then records the result.
@@ -312,7 +312,7 @@ impl SiemStream {
     }
 
     /// Counts only the changes that are new since the last call, so that a long outage costs no more than a short one.
-    fn update_status(&mut self) -> Result<(), StoreError> {
+    fn update_backlog_and_status(&mut self) -> Result<(), StoreError> {
         let progress = self.ledger.load_progress()?;
         let (from, counted) = match &self.counted_until {
             Some(cursor) => (cursor, self.backlog),
@@ -335,7 +335,7 @@ impl SiemStream {
 /// Takes objects out of `objects`, and collects the records that bring a security monitoring system (SIEM) up to
 /// date with each, until the batch is full. `ledger` remembers what the SIEM was sent, and `sweep` schedules later
 /// rechecks. Without a `selector` (the SIEM has lost its account), everything that was sent is withdrawn.
-fn fill_batch(
+fn fill_batch_and_schedule_rechecks(
     selector: Option<&IndicatorSelector<'_>>,
     ledger: &StreamLedger,
     sweep: &mut SweepScheduler,
@@ -353,7 +353,7 @@ fn fill_batch(
         let entry = ledger.load_delivery_state(&object)?;
         let before = entry.as_ref().unwrap_or(&never_delivered);
         let mut plan = match selector {
-            Some(selector) => selector.plan_object_update(object, before, sweep.is_stale(&object))?,
+            Some(selector) => selector.plan_object_update(object, before, sweep.has_stale_scores(&object))?,
             None => ObjectSyncPlan::for_withdrawal(object, before),
         };
 

@@ -133,7 +133,7 @@ impl SweepScheduler {
         self.in_delivery.keys().copied().collect()
     }
 
-    pub(crate) fn is_stale(&self, object: &ObjectUuid) -> bool {
+    pub(crate) fn has_stale_scores(&self, object: &ObjectUuid) -> bool {
         self.in_delivery.get(object) == Some(&true)
     }
 
@@ -146,7 +146,7 @@ impl SweepScheduler {
     }
 
     /// Returns the pass's next page of stored or delivered objects, empty between passes. Call [`Self::finish_page`] after delivery.
-    pub(crate) fn load_next_page(
+    pub(crate) fn start_pass_and_load_page(
         &mut self,
         access: &AccessService,
         ledger: &StreamLedger,
@@ -155,7 +155,7 @@ impl SweepScheduler {
 
         let mut page = BTreeSet::new();
         let Some((from, _)) = &self.running else { return Ok(page) };
-        let mut stored = access.stored_ids(from);
+        let mut stored = access.scan_stored_uuids_from(from);
         while page.len() < PAGE
             && let Some(object) = stored.next()
         {

@@ -21,17 +21,17 @@ pub(crate) struct PollQuery {
 
 pub(crate) fn routes(taxii: Arc<TaxiiGateway>) -> Router {
     Router::new()
-        .route("/v1/taxii", get(handle_list))
-        .route("/v1/taxii/{name}/poll", post(handle_poll))
+        .route("/v1/taxii", get(list_source_statuses))
+        .route("/v1/taxii/{name}/poll", post(poll_named_source))
         .with_state(taxii)
 }
 
-async fn handle_list(State(taxii): State<Arc<TaxiiGateway>>) -> ApiResult<SourceList> {
-    let sources = taxii.pollers().iter().map(|poller| poller.status()).collect::<Result<_, _>>()?;
+async fn list_source_statuses(State(taxii): State<Arc<TaxiiGateway>>) -> ApiResult<SourceList> {
+    let sources = taxii.pollers().iter().map(|poller| poller.load_status()).collect::<Result<_, _>>()?;
     Ok(Json(SourceList { sources }))
 }
 
-async fn handle_poll(
+async fn poll_named_source(
     State(taxii): State<Arc<TaxiiGateway>>,
     Path(name): Path<String>,
     Params(query): Params<PollQuery>,

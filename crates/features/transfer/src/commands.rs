@@ -63,7 +63,7 @@ pub enum TransferCommand {
 }
 
 /// Runs `cresset transfer`: sends the subcommand to the hub's control socket, and prints the response.
-pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
+pub fn run_transfer_command(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
         TransferCommand::Key { out } => write_public_key(client, out, output),
         TransferCommand::Status => output.print_success(&client.get::<TransferStatus>("/v1/transfers")?, format_status),

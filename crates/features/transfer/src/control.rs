@@ -45,12 +45,12 @@ pub(crate) fn routes(transfers: Arc<TransferService>) -> Router {
         .route("/v1/transfers/key", post(handle_get_or_generate_key))
         .route("/v1/transfers/resend", post(handle_resend))
         .route("/v1/transfers/resume", post(handle_resume))
-        .route("/v1/transfers/{partner}/roster", post(import_roster))
+        .route("/v1/transfers/{partner}/roster", post(handle_import_roster))
         .with_state(transfers)
 }
 
 async fn handle_status(State(transfers): State<Arc<TransferService>>) -> Json<TransferStatus> {
-    Json(transfers.status())
+    Json(transfers.collect_status())
 }
 
 async fn handle_get_or_generate_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
@@ -73,7 +73,7 @@ async fn handle_resume(
     Ok(Json(run_blocking(move || transfers.resume_import_after_fork(&request.partner, user, &request.reason)).await?))
 }
 
-async fn import_roster(
+async fn handle_import_roster(
     State(transfers): State<Arc<TransferService>>,
     Path(partner): Path<String>,
     body: Body,

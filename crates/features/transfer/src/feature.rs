@@ -13,7 +13,7 @@ use crate::{control, pages};
 
 impl HubFeature for TransferService {
     fn targets(&self) -> Vec<TargetStatus> {
-        self.imports.iter().map(|job| job.handle.status()).chain(self.exports.targets()).collect()
+        self.imports.iter().map(|job| job.handle.status()).chain(self.exports.connector_statuses()).collect()
     }
 
     fn pages(self: Arc<Self>) -> Router {
@@ -34,7 +34,7 @@ impl HubFeature for TransferService {
         let imports = connector::run_connectors_until_stopped(self.imports.iter().map(polls).collect(), stop.clone());
         // The future keeps `self` alive, because the status service holds only a weak reference.
         Box::pin(async move {
-            tokio::join!(imports, self.exports.clone().run(stop));
+            tokio::join!(imports, self.exports.clone().run_background_work(stop));
         })
     }
 }

@@ -31,7 +31,7 @@ impl TransferKey {
         self.load_seed()?.map(drop).ok_or_else(missing_key_error)
     }
 
-    pub(crate) fn get(&self) -> Result<ReceiverKeyPair, ServiceError> {
+    pub(crate) fn load_key_pair(&self) -> Result<ReceiverKeyPair, ServiceError> {
         let pair = EncryptionKeyPair::from_secret_bytes(&self.load_seed()?.ok_or_else(missing_key_error)?);
         Ok(ReceiverKeyPair { receiver: self.receiver, pair: pair.map_err(ServiceError::integrity_error)? })
     }
@@ -42,7 +42,7 @@ impl TransferKey {
             let pair = EncryptionKeyPair::generate().map_err(ServiceError::internal)?;
             self.values.commit_changes([(SEED.to_owned(), Some(pair.to_secret_bytes().to_vec()))])?;
         }
-        self.get()
+        self.load_key_pair()
     }
 
     fn load_seed(&self) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {

@@ -25,7 +25,7 @@ pub(crate) fn routes(service: Arc<TransferService>) -> Router {
 }
 
 async fn handle_show(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
-    let transfers = viewer.run_blocking_for_page(move || Ok(service.status())).await?;
+    let transfers = viewer.run_blocking_for_page(move || Ok(service.collect_status())).await?;
     render(&TransfersPage { page: viewer.new_page(TRANSFERS, "Transfers"), transfers })
 }
 

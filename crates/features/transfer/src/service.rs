@@ -61,7 +61,7 @@ pub struct PartnerStatus {
 }
 
 impl TransferService {
-    /// Does no I/O until [`cresset_gateway::HubFeature::run`]. An invalid section is reported as a failing target.
+    /// Does no I/O until [`cresset_gateway::HubFeature::run_background_work`]. An invalid section is reported as a failing target.
     pub fn new(
         context: &GatewayContext,
         hub: &HubServices,
@@ -80,7 +80,7 @@ impl TransferService {
 
     /// Builds the answer to `cresset transfer status`: the partners (other consortia with which ours exchanges
     /// files), and the state of each incoming and outgoing transfer. Does not wait for a running transfer.
-    pub fn status(&self) -> TransferStatus {
+    pub fn collect_status(&self) -> TransferStatus {
         let chain = self.log.membership.chain();
         let now = self.log.now();
         let roster = chain.effective();

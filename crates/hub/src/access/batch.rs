@@ -25,7 +25,7 @@ impl Reader<'_> {
         let opened = self.access.catalog.open_small_versions(&records, |record_index, summary, is_small| {
             let position = *positions.get(record_index)?;
             let handle = handles.get(position)?;
-            let grant = self.grant_or_cache_profile(handle, summary, is_small)?;
+            let grant = self.decide_grant_or_cache_profile(handle, summary, is_small)?;
             Some((position, handle, grant))
         })?;
 
@@ -39,7 +39,7 @@ impl Reader<'_> {
     }
 
     /// The grant for an object that may be opened in a batch. Any other has its profile cached for [`Self::open`].
-    fn grant_or_cache_profile(
+    fn decide_grant_or_cache_profile(
         &self,
         handle: &ObjectHandle,
         summary: CatalogSummary,

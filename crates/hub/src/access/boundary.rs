@@ -23,7 +23,7 @@ pub enum TransferBoundary {
 
 impl TransferBoundary {
     /// The strictest TLP level that may be transferred; `None` if the boundary is closed.
-    pub fn ceiling(self) -> Option<Tlp> {
+    pub fn tlp_ceiling(self) -> Option<Tlp> {
         match self {
             Self::AirGap(ceiling) => Some(ceiling.min(Tlp::AmberStrict)),
             Self::Bridge(ceiling) => Some(ceiling.min(Tlp::Amber)),
@@ -62,7 +62,7 @@ impl TransferBoundary {
         // The proof names the publishing hub. Anonymous data may go only to our own organisation, and only if marked anonymous.
         let names_origin = obligations.contains(&Obligation::StripAttribution)
             && !(class.strip_attribution && self.stays_within_organisation(client));
-        let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
+        let is_within_ceiling = self.tlp_ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
         is_within_ceiling && !names_origin && (self.is_air_gap() || may_cross_bridge(class, context))
     }
 }

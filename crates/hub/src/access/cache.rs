@@ -32,7 +32,7 @@ pub(super) type MemoKey = (ClassVerdicts, Option<[u8; 32]>);
 /// A value that is derived from the visible part of an object and cached with it.
 pub trait Memo: Any + Send + Sync {
     /// Heap memory used by the value.
-    fn bytes(&self) -> usize;
+    fn heap_bytes(&self) -> usize;
 }
 
 /// What policy needs to know about one version of an object.
@@ -81,7 +81,7 @@ impl ProfileCache {
     }
 
     /// Whether the cache is empty, after freeing the entries that were removed or evicted.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn flush_and_check_empty(&self) -> bool {
         self.0.run_pending_tasks();
         self.0.entry_count() == 0
     }
@@ -128,7 +128,7 @@ impl ObjectProfile {
         let texts = title.len() + source_name.len() + source.as_ref().map_or(0, String::len);
         let tags: usize = tags.iter().map(|tag| ITEM_BYTES + tag.name.len()).sum();
         let memos = self.memos.lock();
-        let memos = memos.iter().map(|(shown, memo)| ITEM_BYTES + size_of_val(shown.0.as_slice()) + memo.bytes());
+        let memos = memos.iter().map(|(shown, memo)| ITEM_BYTES + size_of_val(shown.0.as_slice()) + memo.heap_bytes());
         ENTRY_BYTES + classes.len() * CLASS_BYTES + texts + tags + memos.sum::<usize>()
     }
 }

@@ -71,7 +71,7 @@ impl Reader<'_> {
         changes: &mut std::vec::IntoIter<Change>,
     ) -> Result<Option<(String, VisibleObject)>, StoreError> {
         loop {
-            if let Some(item) = self.take_next_visible(changes)? {
+            if let Some(item) = self.take_next_visible_addition(changes)? {
                 return Ok(Some(item));
             }
             if self.is_cancelled() {
@@ -84,7 +84,7 @@ impl Reader<'_> {
     }
 
     /// Consumes changes up to the first that adds a visible object. Returns the cursor after it, and the object.
-    fn take_next_visible(
+    fn take_next_visible_addition(
         &self,
         changes: &mut std::vec::IntoIter<Change>,
     ) -> Result<Option<(String, VisibleObject)>, StoreError> {
@@ -107,7 +107,7 @@ impl Reader<'_> {
                 if found.len() >= limit {
                     return Ok(found);
                 }
-                found.extend(self.find_visible_object(change)?);
+                found.extend(self.find_visible_current_object(change)?);
             }
         }
         Ok(found)
@@ -125,7 +125,7 @@ impl Reader<'_> {
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
 
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
-        let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
+        let basis = codec::encode(&(self.digest_policy_inputs(), forks, log.store.unreadable().objects));
         let feed = self.access.catalog.feed_head()?;
         Ok(ReadCheckpoint {
             feed,
@@ -183,18 +183,18 @@ impl Reader<'_> {
         if change.kind == ChangeKind::Stored
             && change.record.format == STIX_MEDIA_TYPE
             && let Some(record) = catalog.current_version(&object.uuid)?.live()
-            && let added = catalog.first_version_with_content(&record)?
+            && let added = catalog.find_first_version_with_content(&record)?
             && added < record.object.version
         {
             if object.version != added {
                 return Ok(None);
             }
-            return self.find_visible_object(&Change { record, ..change.clone() });
+            return self.find_visible_current_object(&Change { record, ..change.clone() });
         }
-        self.find_visible_object(change)
+        self.find_visible_current_object(change)
     }
 
-    fn find_visible_object(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
+    fn find_visible_current_object(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
         let object = change.record.object;
         let handle = ObjectHandle::from(change.record.clone());
         let versions = self.list_version_handles(&object.uuid)?;
@@ -209,7 +209,7 @@ impl Reader<'_> {
     }
 
     /// A digest of all inputs to policy decisions, except the object and the time.
-    fn policy_digest(&self) -> String {
+    fn digest_policy_inputs(&self) -> String {
         let roster = self.access.log.membership.snapshot().roster.digest();
         let mut inputs = codec::encode(&(self.decider.engine.bundles(), roster, &self.decider.client, self.surface()));
         inputs.extend(self.principal().assets.iter().flat_map(|assets| assets.digest()));

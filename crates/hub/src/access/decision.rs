@@ -43,7 +43,7 @@ pub(crate) struct AccessDecider<'a> {
 impl AccessDecider<'_> {
     /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
     pub(super) fn decide_grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
-        let context = self.object_context(handle, &profile)?;
+        let context = self.build_object_context(handle, &profile)?;
         let verdict = self.decide_classes(handle, &profile, &context);
         ReadGrant::from_verdict(profile, verdict)
     }
@@ -74,14 +74,14 @@ impl AccessDecider<'_> {
     }
 
     /// What policy needs to know about an object besides its markings. `None` if the roster lacks its origin or this hub.
-    fn object_context(&self, handle: &ObjectHandle, profile: &ObjectProfile) -> Option<DecisionContext> {
+    fn build_object_context(&self, handle: &ObjectHandle, profile: &ObjectProfile) -> Option<DecisionContext> {
         let mut context = self.build_context(&handle.origin, handle.stored)?;
         if let Some(country) = profile.imported_from {
             // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
             context.object.origin = Some(OriginHub { hub: handle.origin, country });
         }
         context.object.kind = profile.kind;
-        context.object.anchoring = self.anchoring_level(handle);
+        context.object.anchoring = self.load_anchoring_level_if_needed(handle);
         Some(context)
     }
 
@@ -91,7 +91,7 @@ impl AccessDecider<'_> {
     }
 
     /// The redaction obligations under which another hub's sighting is shown; `None` if it is hidden.
-    pub(crate) fn decide_sighting(
+    pub(crate) fn decide_sighting_access(
         &self,
         hub: &HubId,
         marking: &Marking,
@@ -102,7 +102,7 @@ impl AccessDecider<'_> {
         keeps_times(&class, &obligations).then_some(obligations)
     }
 
-    /// Like [`Self::decide_sighting`], but ignores PAP:AMBER. PAP limits the use of the value, so it is checked on the attribute, where
+    /// Like [`Self::decide_sighting_access`], but ignores PAP:AMBER. PAP limits the use of the value, so it is checked on the attribute, where
     /// the operator's default for the source applies.
     pub(crate) fn may_count_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
         let mut class = MarkingClass::from(marking);
@@ -116,7 +116,7 @@ impl AccessDecider<'_> {
     }
 
     /// How widely other hubs have witnessed the object's log entry. Computed only if a policy rule needs it.
-    fn anchoring_level(&self, handle: &ObjectHandle) -> Option<Anchoring> {
+    fn load_anchoring_level_if_needed(&self, handle: &ObjectHandle) -> Option<Anchoring> {
         if !self.engine.reads_anchoring() || handle.is_draft() {
             return None;
         }
@@ -184,7 +184,7 @@ impl AccessDecider<'_> {
 
         // Ask for the permit that every reader needs.
         let client = &self.client;
-        let input = self.build_input(class, surface, context);
+        let input = self.build_policy_input(class, surface, context);
         let mut obligations = self.evaluate_policy(&input)?;
 
         // Training and AI assistants each need a further permit, whose redactions apply too.
@@ -212,7 +212,7 @@ impl AccessDecider<'_> {
     }
 
     /// Builds the question for policy. A person only reads; a system acts on what it fetches and passes it on.
-    fn build_input(&self, class: &MarkingClass, surface: ExportSurface, context: &DecisionContext) -> DecisionInput {
+    fn build_policy_input(&self, class: &MarkingClass, surface: ExportSurface, context: &DecisionContext) -> DecisionInput {
         let client = self.client.clone();
         match (client.kind, surface) {
             (ClientKind::Person, ExportSurface::Misp) => DecisionInput::serve(class.clone(), client, context.clone()),

@@ -22,7 +22,7 @@ impl Reader<'_> {
 
     /// Whether and how the principal sees a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
     pub fn decide_draft_access(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
-        let profile = self.access.build_draft_profile(handle, whole)?;
+        let profile = self.access.build_and_cache_draft_profile(handle, whole)?;
         self.decide_visibility(handle, profile, Some(whole)).ok()?.grant()
     }
 

@@ -111,11 +111,11 @@ impl ReadGrant {
     }
 
     /// The attributes for which the principal may see both the attribute and its observation times.
-    pub(super) fn attributes_with_visible_times(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
+    pub(super) fn list_attributes_with_visible_times(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
         let is_timed: Vec<bool> =
             classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
-        let Some(by_unit) = self.classes_by_unit(view, schema) else { return Vec::new() };
+        let Some(by_unit) = self.compute_unit_class_indexes(view, schema) else { return Vec::new() };
         let Some(is_field_visible) = self.build_field_filter(view, schema, &by_unit) else { return Vec::new() };
 
         let mut timed = Vec::new();
@@ -131,7 +131,7 @@ impl ReadGrant {
     }
 
     /// Whether the version is an edition of a named feed.
-    pub fn is_edition(&self) -> bool {
+    pub fn is_feed_edition(&self) -> bool {
         self.profile.summary.is_feed_edition()
     }
 
@@ -158,14 +158,14 @@ impl ReadGrant {
     }
 
     /// Whether a visible TLP:RED unit may have a tag besides its label.
-    pub(super) fn shows_red_tag(&self) -> bool {
+    pub(super) fn may_show_red_tag(&self) -> bool {
         let summary = &self.profile.summary;
         let mut tags = summary.tags.iter().filter(|tag| !tag.name.eq_ignore_ascii_case("tlp:red"));
         tags.any(|tag| self.shows_red(tag.class)) || summary.more_tags && self.strictest_tlp() == Tlp::Red
     }
 
     pub(super) fn shows_unchanged(&self, class: usize) -> bool {
-        let is_narrowed = self.narrowing.is_some() && self.profile.summary.classes.get(class).is_some_and(is_personal);
+        let is_narrowed = self.narrowing.is_some() && self.profile.summary.classes.get(class).is_some_and(may_identify_non_attacker);
         !is_narrowed && self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
     }
 
@@ -173,7 +173,7 @@ impl ReadGrant {
     pub(super) fn shows_attribution(&self, class: usize) -> bool {
         let is_shown = self.verdict.get(class).is_some_and(Option::is_some) && !self.is_anonymous();
         self.shows_unchanged(class)
-            || (is_shown && self.profile.summary.classes.get(class).is_some_and(|it| !is_personal(it)))
+            || (is_shown && self.profile.summary.classes.get(class).is_some_and(|it| !may_identify_non_attacker(it)))
     }
 
     /// Returns a value memoised under any grant with the same visible content.
@@ -189,12 +189,12 @@ impl ReadGrant {
     pub(super) fn may_show_victims(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
         self.profile.kind == ObjectKind::VictimNotification
-            || classes.any(|(class, shown)| shown.is_some() && is_personal(class))
+            || classes.any(|(class, shown)| shown.is_some() && may_identify_non_attacker(class))
     }
 
     /// Indexes the victims in an unredacted view that this grant shows.
     pub(super) fn index_victims(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<VictimIndex> {
-        let by_unit = self.classes_by_unit(view, schema)?;
+        let by_unit = self.compute_unit_class_indexes(view, schema)?;
         let victims = VictimUnits::of(schema, view, self.build_field_filter(view, schema, &by_unit)?);
         VictimIndex::new(victims, view, &by_unit)
     }
@@ -205,7 +205,7 @@ impl ReadGrant {
         let remaining_classes: BTreeSet<usize> = narrowing.shown_classes().collect();
         // Do not reveal even the TLP level of victims outside the assets.
         for (number, (class, shown)) in self.profile.summary.classes.iter().zip(&mut self.verdict).enumerate() {
-            if is_personal(class) && !remaining_classes.contains(&number) {
+            if may_identify_non_attacker(class) && !remaining_classes.contains(&number) {
                 *shown = None;
             }
         }
@@ -221,19 +221,19 @@ impl ReadGrant {
         if self.shows_all_unchanged() {
             return Some(view);
         }
-        let by_unit = self.classes_by_unit(&view, schema)?;
+        let by_unit = self.compute_unit_class_indexes(&view, schema)?;
         let is_field_visible = self.build_field_filter(&view, schema, &by_unit)?;
         Some(view.only(is_field_visible))
     }
 
     /// Calls `work` with the field filter for an unredacted view. `None` if the grant was made for a different view.
-    pub(super) fn with_filter<T>(
+    pub(super) fn with_field_filter<T>(
         &self,
         view: &VerifiedView,
         schema: &dyn Schema,
         work: impl FnOnce(FieldVisibilityFilter<'_>) -> T,
     ) -> Option<T> {
-        let by_unit = self.classes_by_unit(view, schema)?;
+        let by_unit = self.compute_unit_class_indexes(view, schema)?;
         let is_field_visible = self.build_field_filter(view, schema, &by_unit)?;
         Some(work(&is_field_visible))
     }
@@ -260,7 +260,7 @@ impl ReadGrant {
     }
 
     /// The index of each unit's marking class. `None` if a unit has a class that policy was not asked about.
-    pub(super) fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
+    pub(super) fn compute_unit_class_indexes(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
         let classification = UnitClassification::classify_part(view.units(), schema, &self.profile.summary)?;
         let decided_classes: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
         let Some(numbers) =
@@ -280,10 +280,10 @@ fn shows_class(verdict: &ClassVerdicts, class: usize) -> bool {
 
 /// Whether the redaction obligations preserve observation times, without which a sighting is useless.
 pub(super) fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
-    !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal(class) && one.forms().is_some()))
+    !obligations.iter().any(|one| *one == Obligation::DropTimes || (may_identify_non_attacker(class) && one.forms().is_some()))
 }
 
 /// Whether units of this marking class may identify somebody other than an attacker, such as a victim.
-fn is_personal(class: &MarkingClass) -> bool {
+fn may_identify_non_attacker(class: &MarkingClass) -> bool {
     class.identifier_role > IdentifierRole::Attacker
 }

@@ -11,7 +11,7 @@ use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;
-use crate::catalog::ownership::accepted_versions;
+use crate::catalog::ownership::load_accepted_versions;
 use crate::catalog::superseded;
 
 /// Why a principal no longer sees an object.
@@ -58,7 +58,7 @@ impl UnitHistory {
 impl Reader<'_> {
     /// One handle for each version of an object, visible or not, oldest first.
     pub fn list_version_handles(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
-        let records = self.access.catalog.versions(id)?;
+        let records = self.access.catalog.load_version_history(id)?;
         Ok(records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect())
     }
 
@@ -73,14 +73,14 @@ impl Reader<'_> {
     }
 
     /// Opens the visible part of a superseded version. Use it only for comparison with the current one, as the read is not logged.
-    pub fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.decide_uncached(handle)? else { return Ok(None) };
+    pub fn open_version_unlogged(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.decide_grant_uncached(handle)? else { return Ok(None) };
         self.open_granted(handle, grant)
     }
 
-    /// Like [`Self::open_superseded`], but may leave out the elements of a large version. Its own fields, title and tags are there.
-    pub fn open_superseded_heading(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.decide_uncached(handle)? else { return Ok(None) };
+    /// Like [`Self::open_version_unlogged`], but may leave out the elements of a large version. Its own fields, title and tags are there.
+    pub fn open_heading_unlogged(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.decide_grant_uncached(handle)? else { return Ok(None) };
         match self.open_granted_beginning(handle, &grant)? {
             None => self.open_granted(handle, grant),
             beginning => Ok(beginning),
@@ -88,13 +88,13 @@ impl Reader<'_> {
     }
 
     /// Whether and how the principal could see a version, superseded or not. It bypasses the cache.
-    pub fn decide_uncached(&self, handle: &ObjectHandle) -> Result<Option<ReadGrant>, StoreError> {
+    pub fn decide_grant_uncached(&self, handle: &ObjectHandle) -> Result<Option<ReadGrant>, StoreError> {
         let Some(profile) = self.access.load_profile_uncached(handle)? else { return Ok(None) };
         Ok(self.decide_visibility(handle, profile, None)?.grant())
     }
 
     /// Why an object is unavailable. `None` if it is visible, or if the cause is uncertain (damaged, in review, not yet received).
-    pub fn unavailability_reason(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
+    pub fn find_unavailability_reason(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let Some(newest) = self.list_version_handles(id)?.pop() else {
             let all = self.access.log.store.catalog.object_records(id)?;
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
@@ -113,7 +113,7 @@ impl Reader<'_> {
     /// The identifiers that any version of an object has had.
     pub fn load_unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
-        for record in accepted_versions(&self.access.log.store, id)? {
+        for record in load_accepted_versions(&self.access.log.store, id)? {
             match self.access.open_unredacted(&ObjectHandle::from(record))? {
                 Some(view) => view.units().iter().for_each(|unit| history.record_unit_identifiers(id, &unit)),
                 None => history.has_gaps = true,

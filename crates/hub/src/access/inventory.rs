@@ -95,19 +95,19 @@ impl AccessService {
     }
 
     /// A hint that the current versions of these objects and their summaries are about to be read.
-    pub fn prefetch(&self, ids: &[ObjectUuid]) -> Prefetch {
+    pub fn prefetch_current_versions(&self, ids: &[ObjectUuid]) -> Prefetch {
         self.catalog.store.prefetch_current(ids)
     }
 
     /// The current version of an object; `None` if the object is absent or withdrawn.
-    pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
+    pub fn load_live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current_version(id)?.live() else { return Ok(None) };
 
         // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.
         let strictest = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX);
         let now = self.log.now();
         let has_no_embargo = strictest.is_ok_and(|marking| marking.not_before <= Some(now));
-        let classes = if has_no_embargo { None } else { self.catalog.summary(&record)?.map(|summary| summary.classes) };
+        let classes = if has_no_embargo { None } else { self.catalog.load_summary(&record)?.map(|summary| summary.classes) };
 
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();
@@ -115,7 +115,7 @@ impl AccessService {
     }
 
     /// If a version came as history, when its origin first released it. Such a version is not news.
-    pub fn first_release_time(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
+    pub fn load_history_release_time(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
         let me = self.log.me;
         let has_grant = self.log.membership.snapshot().history.iter().any(|request| request.hubs.contains(&me));
         if !has_grant || handle.origin == me || handle.is_draft() {
@@ -127,12 +127,12 @@ impl AccessService {
     }
 
     /// The version that first contained all of this one's content; see
-    /// [`Catalog::first_version_with_content`](crate::catalog::Catalog::first_version_with_content).
+    /// [`Catalog::find_first_version_with_content`](crate::catalog::Catalog::first_version_with_content).
     pub fn first_version_with_content(&self, handle: &ObjectHandle) -> Result<ObjectVersion, StoreError> {
         handle
             .record
             .as_deref()
-            .map_or(Ok(handle.object.version), |record| self.catalog.first_version_with_content(record))
+            .map_or(Ok(handle.object.version), |record| self.catalog.find_first_version_with_content(record))
     }
 
     /// For each term, the objects that may contain it in any version; `None` if there are too many to hold in memory.

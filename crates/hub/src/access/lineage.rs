@@ -47,14 +47,14 @@ impl ObjectHandle {
 impl Reader<'_> {
     /// The current version of each visible input of an object, in UUID order. Empty if the object is hidden, or if it is anonymous,
     /// because its inputs could reveal its origin.
-    pub fn visible_inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
+    pub fn list_visible_inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
         if handle.is_draft() || self.resolve_visibility(handle)?.grant().is_none_or(|grant| grant.is_anonymous()) {
             return Ok(Vec::new());
         }
         let named = self.access.catalog.load_inputs(handle.origin, &handle.object)?;
         let mut uuids = Vec::from_iter(named.into_iter().map(|(uuid, _)| uuid));
         uuids.dedup();
-        uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
+        uuids.iter().filter_map(|uuid| self.find_visible_current_version(uuid).transpose()).collect()
     }
 
     /// Adds to `inherited` what a text about `input` inherits from the versions that were stored since the last call.
@@ -72,7 +72,7 @@ impl Reader<'_> {
         // A version that waits for review may have any number, and must not make later calls skip those below it.
         let newest = current.object.version.0;
         let compared = inherited.compared.max(version.0);
-        for later in self.list_versions_after(&input.uuid, compared)? {
+        for later in self.list_decryptable_versions_after(&input.uuid, compared)? {
             let raised = RaisedParts::from_later_versions(catalog, &source, &(later..=later), self.access.log.now())?
                 .without_assumed();
             inherited.classes.extend(raised.inherited_markings(author_tlp).map(codec::encode));
@@ -82,7 +82,7 @@ impl Reader<'_> {
     }
 
     /// The versions of an object, above the given number, whose content this hub can still decrypt.
-    fn list_versions_after(&self, uuid: &ObjectUuid, after: u64) -> Result<BTreeSet<ObjectVersion>, StoreError> {
+    fn list_decryptable_versions_after(&self, uuid: &ObjectUuid, after: u64) -> Result<BTreeSet<ObjectVersion>, StoreError> {
         let mut copies = self.access.catalog.store.catalog.object_records(uuid)?;
         copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > after);
         Ok(copies.iter().map(|copy| copy.object.version).collect())
@@ -108,7 +108,7 @@ impl Reader<'_> {
         }
 
         let now = self.access.log.now();
-        let inherited = self.collect_restrictions(&source, &current, author_tlp, stored_markings, now)?;
+        let inherited = self.collect_inherited_markings(&source, &current, author_tlp, stored_markings, now)?;
         Ok(inherited.is_some_and(|markings| may_quote_all(view, &markings, now)))
     }
 
@@ -116,7 +116,7 @@ impl Reader<'_> {
     /// analyst quotes a TLP:GREEN address, and a later version makes that address TLP:RED. `source` is the version
     /// that the author read, and `author_tlp` the strictest label that they could see. `None` if `stored_markings`
     /// is damaged.
-    fn collect_restrictions(
+    fn collect_inherited_markings(
         &self,
         source: &LineageSource,
         current: &ObjectRecord,
@@ -137,7 +137,7 @@ impl Reader<'_> {
 
         // If some versions cannot be compared, assume that the text may quote any part.
         if raised.has_gaps
-            && let Some(summary) = catalog.summary(current)?
+            && let Some(summary) = catalog.load_summary(current)?
         {
             inherited.extend(summary.classes);
         }
@@ -146,8 +146,8 @@ impl Reader<'_> {
     }
 
     /// When a version was news: when it was stored here or, if it came as history, when it was first released.
-    pub fn reported_at(&self, handle: &ObjectHandle) -> Result<UnixSeconds, StoreError> {
-        Ok(self.access.first_release_time(handle)?.unwrap_or(handle.stored))
+    pub fn load_report_time(&self, handle: &ObjectHandle) -> Result<UnixSeconds, StoreError> {
+        Ok(self.access.load_history_release_time(handle)?.unwrap_or(handle.stored))
     }
 
     /// Where an object comes from if it came by transfer, unless its origin must not be named.
@@ -164,16 +164,16 @@ impl Reader<'_> {
     }
 
     /// A short origin label for an import, such as `FI in north`. Verifies the origin, so call it only for displayed rows.
-    pub fn import_origin_label(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
+    pub fn describe_import_origin(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
         if grant.is_anonymous() {
             return Ok(None);
         }
 
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        self.access.catalog.import_origin_label(&self.access.log.membership.snapshot(), record)
+        self.access.catalog.describe_import_origin(&self.access.log.membership.snapshot(), record)
     }
 
-    fn visible_version(&self, uuid: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+    fn find_visible_current_version(&self, uuid: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
         let Some(handle) = self.current_handle(uuid)? else { return Ok(None) };
         Ok(self.resolve_visibility(&handle)?.grant().map(|_| handle))
     }

@@ -50,7 +50,7 @@ impl<'a> Reader<'a> {
             let count = query.terms.len();
             if count > 0 {
                 let Some(view) = self.open_granted_matching(&handle, grant.clone(), &any_of)? else { return Ok(None) };
-                if self.find_matching_values(&view, &matcher, count).len() != count {
+                if self.find_matching_value_indexes(&view, &matcher, count).len() != count {
                     return Ok(None);
                 }
             }
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Title, tags and creator from the object's summary. Logs the read if they are TLP:RED.
-    pub fn describe<'g>(
+    pub fn describe_and_log_red_read<'g>(
         &self,
         handle: &ObjectHandle,
         grant: &'g ReadGrant,
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
             let listed = |number| {
                 (number, VisibleObject { handle: authorised.handle().clone(), grant: authorised.grant().clone() })
             };
-            Ok(self.find_matching_values(&authorised, matcher, values.len()).into_iter().map(listed).collect())
+            Ok(self.find_matching_value_indexes(&authorised, matcher, values.len()).into_iter().map(listed).collect())
         })
     }
 
@@ -117,7 +117,7 @@ impl<'a> Reader<'a> {
 
             let mut results = Vec::new();
             for (handle, opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
-                let Some(authorised) = self.open_if_skipped(handle, opened, &any_of)? else { continue };
+                let Some(authorised) = self.reuse_or_open_matching(handle, opened, &any_of)? else { continue };
 
                 let is_red = authorised.grant().strictest_tlp() == Tlp::Red;
                 let matches = match_view(authorised, matcher)?;
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns `opened`, or opens an object that its batch skipped for being large or showing TLP:RED.
-    fn open_if_skipped(
+    fn reuse_or_open_matching(
         &self,
         handle: &ObjectHandle,
         opened: Option<AuthorisedView>,
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.
-    pub fn find_matching_values(
+    pub fn find_matching_value_indexes(
         &self,
         authorised: &AuthorisedView,
         matcher: &TermMatcher<'_>,

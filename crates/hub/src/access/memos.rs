@@ -36,7 +36,7 @@ impl Reader<'_> {
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
         let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
-        self.derive_under_grant(handle, &grant, || self.access.open_unredacted(handle), make)
+        self.derive_cached_under_grant(handle, &grant, || self.access.open_unredacted(handle), make)
     }
 
     /// [`Self::derive_cached`] for a [draft](super::AccessService::draft_handle), whose whole view `load` supplies.
@@ -51,15 +51,15 @@ impl Reader<'_> {
             && self.principal().assets.is_none()
         {
             let Some(grant) = self.decide_visibility(handle, profile, None)?.grant() else { return Ok(None) };
-            return self.derive_under_grant(handle, &grant, load, make);
+            return self.derive_cached_under_grant(handle, &grant, load, make);
         }
 
         let Some(whole) = load()? else { return Ok(None) };
         let Some(grant) = self.decide_draft_access(handle, &whole) else { return Ok(None) };
-        self.derive_under_grant(handle, &grant, || Ok(Some(whole)), make)
+        self.derive_cached_under_grant(handle, &grant, || Ok(Some(whole)), make)
     }
 
-    fn derive_under_grant<T: Memo>(
+    fn derive_cached_under_grant<T: Memo>(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
@@ -98,7 +98,7 @@ impl Reader<'_> {
     }
 
     /// The attributes whose sighting times the principal may see. `None` if the object is hidden or unreadable.
-    pub(crate) fn attributes_with_visible_times(
+    pub(crate) fn load_attributes_with_visible_times(
         &self,
         handle: &ObjectHandle,
     ) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
@@ -108,7 +108,7 @@ impl Reader<'_> {
         }
 
         let Some(whole) = self.access.open_unredacted(handle)? else { return Ok(None) };
-        let mut timed = grant.attributes_with_visible_times(&whole, self.access.schema_of(&whole));
+        let mut timed = grant.list_attributes_with_visible_times(&whole, self.access.schema_of(&whole));
         timed.sort_unstable();
         Ok(Some(self.memoise(&grant, || TimedAttributes(timed.into()))))
     }

@@ -158,7 +158,7 @@ impl Reader<'_> {
 
     /// Like [`Self::open`], but bypasses the cache. For exports that read every object once.
     pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.decide_uncached(handle)? else { return Ok(None) };
+        let Some(grant) = self.decide_grant_uncached(handle)? else { return Ok(None) };
         let Some(authorised) = self.open_granted(handle, grant)? else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))

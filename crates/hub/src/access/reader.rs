@@ -84,7 +84,7 @@ impl Reader<'_> {
 
     /// Returns a copy that also reads data which the principal may see, but PAP excludes from this surface. Use it only to detect
     /// such data, and never serve its results.
-    pub fn without_pap(&self) -> Self {
+    pub fn ignoring_pap(&self) -> Self {
         Self { decider: AccessDecider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
     }
 
@@ -111,7 +111,7 @@ impl Reader<'_> {
 
     /// Returns a copy that sees only what all principals with the same rights see, whatever their organisation and assets. Its
     /// client is normalised for this reader's policy, so do not [refresh](Self::with_current_policy) it.
-    pub fn for_equal_rights(&self) -> Self {
+    pub fn with_normalised_principal(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.client = self.decider.engine.normalise_client(&self.decider.client);
         reader.principal.client = reader.decider.client.clone();
@@ -129,7 +129,7 @@ impl Reader<'_> {
 
     /// Returns a copy for what is shown beside the requested object, such as related objects and scores. Neither a
     /// [request for TLP:RED](Self::with_red) nor [authorship](Self::unredacted_if_author) extends to those.
-    pub fn for_related_objects(&self) -> Self {
+    pub fn without_red_or_authorship(&self) -> Self {
         let mut reader = self.unredacted_if_author(false);
         reader.decider.includes_red = false;
         reader
@@ -186,11 +186,11 @@ impl Reader<'_> {
     pub(super) fn covers_format(&self, record: &ObjectRecord) -> bool {
         match self.media_type {
             Some(media_type) => record.format == media_type,
-            None => !self.is_internal(record),
+            None => !self.has_internal_format(record),
         }
     }
 
-    pub(super) fn is_internal(&self, record: &ObjectRecord) -> bool {
+    pub(super) fn has_internal_format(&self, record: &ObjectRecord) -> bool {
         self.access.formats().category(&record.format) == FormatCategory::Internal
     }
 

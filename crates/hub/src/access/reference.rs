@@ -18,7 +18,7 @@ impl Memo for CatalogueMark {
 
 impl Reader<'_> {
     /// Whether an opened object is a catalogue, which never counts as a report. A partial view does not tell.
-    pub fn is_catalogue(&self, authorised: &AuthorisedView) -> bool {
+    pub fn detect_and_remember_catalogue(&self, authorised: &AuthorisedView) -> bool {
         if !authorised.is_partial()
             && !self.is_known_catalogue(authorised.grant())
             && is_catalogue(authorised.view().units())
@@ -29,7 +29,7 @@ impl Reader<'_> {
         self.is_known_catalogue(authorised.grant())
     }
 
-    /// Whether [`Self::is_catalogue`] has recognised this version before, so that it need not be opened again.
+    /// Whether [`Self::detect_and_remember_catalogue`] has recognised this version before, so that it need not be opened again.
     pub fn is_known_catalogue(&self, grant: &ReadGrant) -> bool {
         self.is_memoised::<CatalogueMark>(grant)
     }

@@ -74,7 +74,7 @@ impl AccessService {
     }
 
     /// Whether the store can be read at all.
-    pub fn is_ready(&self) -> bool {
+    pub fn is_store_readable(&self) -> bool {
         self.log.store.logs.log_size(&self.log.id).is_ok()
     }
 
@@ -95,12 +95,12 @@ impl AccessService {
     }
 
     /// UUIDs of stored records in order, hidden ones included. For resolving aliases; never to be served.
-    pub fn stored_ids(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectUuid, StoreError>> {
+    pub fn scan_stored_uuids_from(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectUuid, StoreError>> {
         self.log.store.objects.objects_from(from).map(|record| Ok(record?.object.uuid))
     }
 
     /// How widely other hubs have witnessed (anchored) the object's log entry.
-    pub fn anchoring_summary(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
+    pub fn load_anchoring_summary(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         let ObjectRef { log, index, .. } = &handle.object;
         let log = LogConfirmations::load(&self.log.store, &self.log.membership.snapshot(), log)?;
         Ok(AnchoringSummary { level: log.client_level(*index), confirmed_by: log.confirming_states(*index).count() })
@@ -154,7 +154,7 @@ impl AccessService {
     fn evict_removed_in_page(&self, after: &mut Cursor) -> Result<bool, StoreError> {
         let head = self.catalog.feed_head()?;
         // An empty cache, as at start-up, has nothing to evict, so skip to the end of the feed.
-        if self.cache.is_empty() {
+        if self.cache.flush_and_check_empty() {
             *after = head;
             return Ok(false);
         }
@@ -187,11 +187,11 @@ impl AccessService {
         handle: &ObjectHandle,
     ) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
         let Some(record) = &handle.record else { return Ok(None) };
-        let Some(summary) = self.catalog.summary(record)? else { return Ok(None) };
+        let Some(summary) = self.catalog.load_summary(record)? else { return Ok(None) };
         Ok(Some(self.new_profile(handle, summary)?))
     }
 
-    pub(super) fn build_draft_profile(
+    pub(super) fn build_and_cache_draft_profile(
         &self,
         handle: &ObjectHandle,
         whole: &VerifiedView,
@@ -217,7 +217,7 @@ impl AccessService {
     ) -> Result<Arc<ObjectProfile>, StoreError> {
         let snapshot = self.log.membership.snapshot();
         let imported_from = match handle.record.as_deref() {
-            Some(record) => self.catalog.origin_country(&snapshot, record)?,
+            Some(record) => self.catalog.find_import_origin_country(&snapshot, record)?,
             None => None,
         };
 

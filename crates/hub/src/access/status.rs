@@ -25,7 +25,7 @@ pub enum VersionStatus {
 
 impl Reader<'_> {
     /// The status of a version, visible or not.
-    pub fn status(&self, handle: &ObjectHandle) -> Result<VersionStatus, StoreError> {
+    pub fn load_version_status(&self, handle: &ObjectHandle) -> Result<VersionStatus, StoreError> {
         let record = match &handle.record {
             Some(record) if handle.is_withdrawn => record,
             _ => return Ok(VersionStatus::Kept),

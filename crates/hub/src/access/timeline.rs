@@ -72,8 +72,8 @@ impl ObjectHandle {
 
 impl Reader<'_> {
     /// Visits the visible objects that match, until `visit` breaks. `expected` is a hint for the batch size.
-    /// [References](ObjectHandle::is_auxiliary) are skipped, except for [answers](Self::is_answer) in a query for a value.
-    /// Anonymous objects never match an origin filter, and [catalogues](Self::is_catalogue) no query with a topic.
+    /// [References](ObjectHandle::is_auxiliary) are skipped, except for [answers](Self::is_searchable_answer) in a query for a value.
+    /// Anonymous objects never match an origin filter, and [catalogues](Self::detect_and_remember_catalogue) no query with a topic.
     ///
     /// Objects are opened only to confirm the query's terms, and `visit` then gets the view. Such a match is logged as a read if the
     /// object shows TLP:RED.
@@ -109,7 +109,7 @@ impl Reader<'_> {
             (self.open_small_objects(&handles)?, None)
         } else {
             let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
-            (Vec::new(), Some(self.access.prefetch(&uuids)))
+            (Vec::new(), Some(self.access.prefetch_current_versions(&uuids)))
         };
 
         let mut small_views = small_views.into_iter();
@@ -168,7 +168,7 @@ impl Reader<'_> {
             }
 
             let handle = ObjectHandle::from(record);
-            let is_listed = !handle.is_auxiliary() || (search.seeks_value && self.may_be_answer(&handle));
+            let is_listed = !handle.is_auxiliary() || (search.seeks_value && self.may_be_searchable_answer(&handle));
             if is_listed && !skip.contains(&handle.timeline_position()) {
                 handles.push(handle);
             }
@@ -272,13 +272,13 @@ impl Reader<'_> {
 
     /// Whether the visible units match every group of terms, in an object that counts for this search.
     fn is_search_match(&self, search: &TimelineSearch<'_>, authorised: &AuthorisedView) -> bool {
-        if search.seeks_topic && self.is_catalogue(authorised) {
+        if search.seeks_topic && self.detect_and_remember_catalogue(authorised) {
             return false;
         }
-        if self.find_matching_values(authorised, &search.matcher, search.group_count).len() < search.group_count {
+        if self.find_matching_value_indexes(authorised, &search.matcher, search.group_count).len() < search.group_count {
             return false;
         }
-        !authorised.handle().is_auxiliary() || self.is_answer(authorised)
+        !authorised.handle().is_auxiliary() || self.is_searchable_answer(authorised)
     }
 
     /// Whether the beginning of a view matches every group of terms.

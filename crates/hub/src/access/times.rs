@@ -45,17 +45,17 @@ impl Memo for StatedDates {
 
 impl ReadGrant {
     /// The dates in the units that are shown unchanged, from the summary.
-    pub(super) fn unchanged_dates(&self) -> StatedDates {
+    pub(super) fn merge_unredacted_dates(&self) -> StatedDates {
         let dates = self.profile.summary.authorship.iter().flat_map(|authorship| &authorship.dates);
         let shown = dates.filter(|(class, _)| self.shows_unchanged(*class));
         shown.map(|(_, dates)| *dates).fold(StatedDates::default(), StatedDates::merge)
     }
 
     /// All visible dates. `None` if only the redacted object tells which these are.
-    fn visible_dates(&self) -> Option<StatedDates> {
+    fn visible_dates_from_summary(&self) -> Option<StatedDates> {
         let is_hidden = |class: usize| self.verdict.get(class).is_none_or(Option::is_none);
         let mut classes = self.profile.summary.authorship.as_ref()?.dates.iter().map(|(class, _)| *class);
-        classes.all(|class| is_hidden(class) || self.shows_unchanged(class)).then(|| self.unchanged_dates())
+        classes.all(|class| is_hidden(class) || self.shows_unchanged(class)).then(|| self.merge_unredacted_dates())
     }
 }
 
@@ -63,7 +63,7 @@ impl AuthorisedView {
     /// The times of the object. `schema` is that of its format.
     pub fn times(&self, schema: &dyn Schema) -> ObjectTimes {
         let received = self.handle().stored.0;
-        if let Some(dates) = self.grant().visible_dates() {
+        if let Some(dates) = self.grant().visible_dates_from_summary() {
             return ObjectTimes::new(dates, received);
         }
 
@@ -76,7 +76,7 @@ impl AuthorisedView {
 impl Reader<'_> {
     /// The times of a visible object. It is opened only if policy redacts a unit that has a date, and the read is not logged.
     pub fn load_times(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<ObjectTimes, StoreError> {
-        let dates = if let Some(dates) = grant.visible_dates() {
+        let dates = if let Some(dates) = grant.visible_dates_from_summary() {
             dates
         } else if let Some(cached) = grant.find_memo::<StatedDates>() {
             *cached

@@ -38,7 +38,7 @@ pub(crate) struct SiteDeclaration {
 
 impl SiteDeclaration {
     fn parse_from_view(record: ObjectRecord, view: &VerifiedView, country: Country) -> Self {
-        let text = public_sites_text(view).unwrap_or_default();
+        let text = extract_public_sites_text(view).unwrap_or_default();
         let mut checker = SiteChecker::new(country);
         let values = text.split_whitespace().take(SITES_MAX).filter_map(|value| parse_value(value).ok());
         let sites: Vec<Observable> = values.filter(|site| checker.check(site).is_ok()).collect();
@@ -47,7 +47,7 @@ impl SiteDeclaration {
 }
 
 /// The declared sites as text. `None` unless they are public, because every account can see why a value is treated as benign.
-fn public_sites_text(view: &VerifiedView) -> Option<String> {
+fn extract_public_sites_text(view: &VerifiedView) -> Option<String> {
     let marking = &view.share().marking;
     if marking.tlp != Tlp::Clear || marking.exercise || marking.not_before.is_some() {
         return None;
@@ -78,7 +78,7 @@ pub(super) fn read_if_changed(
 ) -> Result<Option<SiteDeclarations>, StoreError> {
     let mut declarations = SiteDeclarations::new();
     let mut has_new = false;
-    for (origin, record) in newest_records(catalog, membership)? {
+    for (origin, record) in find_newest_record_per_hub(catalog, membership)? {
         // A declaration whose record is unchanged need not be opened again.
         if let Some(same) = known.get(&origin).filter(|known| known.record == record) {
             declarations.insert(origin, same.clone());
@@ -108,7 +108,7 @@ fn load_declaration(
     Ok(Some(declaration))
 }
 
-fn newest_records(
+fn find_newest_record_per_hub(
     catalog: &Catalog,
     membership: &MembershipSnapshot,
 ) -> Result<BTreeMap<HubId, ObjectRecord>, StoreError> {
@@ -123,7 +123,7 @@ fn newest_records(
         let record = record?;
         let is_newer = newest.get(&record.origin).is_none_or(|known| known.object.version < record.object.version);
         // An importer publishes a partner's objects in its own log. Those do not declare the sites of its own country.
-        if is_newer && catalog.import_origin_label(membership, &record)?.is_none() {
+        if is_newer && catalog.describe_import_origin(membership, &record)?.is_none() {
             newest.insert(record.origin, record);
         }
     }

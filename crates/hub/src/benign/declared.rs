@@ -86,7 +86,7 @@ pub(crate) fn parse_site(text: &str) -> Result<Observable, ServiceError> {
 
 impl BenignValueService {
     /// The hubs that have a declaration or a refusal, by country.
-    pub fn declared_sites(&self) -> Vec<HubSites> {
+    pub fn list_declared_sites(&self) -> Vec<HubSites> {
         let declarations = self.declarations.read().clone();
         let stored = self.stored.read().clone();
         self.evaluate_declarations(&self.log.membership.snapshot(), &declarations, &stored.entries)
@@ -100,14 +100,14 @@ impl BenignValueService {
         options: &BenignEntryOptions,
     ) -> Result<(), ServiceError> {
         let entry = |key| options.build_entry(BenignEntryKind::Refused, key, self.log.now().0);
-        let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
-        self.update_entries(None, |stored| stored.upsert_entries(&entries))
+        let entries = build_refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
+        self.update_and_save_entries(None, |stored| stored.upsert_entries(&entries))
     }
 
     /// Removes what [`Self::refuse_sites`] added for the same arguments. It blocks.
     pub fn remove_site_refusals(&self, hub: &HubId, sites: &[String]) -> Result<(), ServiceError> {
-        let mut keys = refusal_keys(hub, sites)?;
-        self.update_entries(None, |stored| {
+        let mut keys = build_refusal_keys(hub, sites)?;
+        self.update_and_save_entries(None, |stored| {
             stored.entries.retain(|entry| entry.kind != BenignEntryKind::Refused || !keys.remove(&entry.value));
             let Some(missing) = keys.first() else { return Ok(()) };
             let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
@@ -204,7 +204,7 @@ fn partition_sites(
 }
 
 /// The values of entries of the kind [`BenignEntryKind::Refused`].
-fn refusal_keys(hub: &HubId, sites: &[String]) -> Result<BTreeSet<String>, ServiceError> {
+fn build_refusal_keys(hub: &HubId, sites: &[String]) -> Result<BTreeSet<String>, ServiceError> {
     if sites.is_empty() {
         return Ok([format!("hub/{hub}")].into());
     }

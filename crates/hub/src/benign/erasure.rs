@@ -21,7 +21,7 @@ impl BenignValueService {
         needle: &SubjectValueMatcher,
     ) -> Result<(), ServiceError> {
         let keys: BTreeSet<_> = entries.iter().map(BenignEntry::key).collect();
-        self.update_entries(None, |stored| {
+        self.update_and_save_entries(None, |stored| {
             stored.entries.retain(|entry| !(keys.contains(&entry.key()) && needle.is_in_text(&entry.value)));
             for entry in stored.entries.iter_mut().filter(|entry| keys.contains(&entry.key())) {
                 entry.reason = needle.replace(&entry.reason, "[erased]").into_owned();

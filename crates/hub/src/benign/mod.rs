@@ -107,7 +107,7 @@ impl BenignValueService {
 
     /// Returns the guard: the allowlist that keeps harmless values, such as public DNS resolvers, out of block
     /// lists. It is cached. The first call after a change rebuilds it, which takes seconds for a million names.
-    pub fn current_guard(&self) -> Arc<Guard> {
+    pub fn get_or_rebuild_guard(&self) -> Arc<Guard> {
         // The lock is held throughout, so concurrent callers wait for one rebuild instead of each doing their own.
         let mut cache = self.cached_guard.lock();
         let now = self.log.now().0;
@@ -150,7 +150,7 @@ impl BenignValueService {
         let GuardInputs { membership, stored, constituents, declarations } = inputs;
 
         let mut values = LocalValues::default();
-        values.own.extend(roster_names(membership).chain(self.internal.iter().cloned()));
+        values.own.extend(list_member_hub_hosts(membership).chain(self.internal.iter().cloned()));
         values.constituents.extend(constituents.iter().filter_map(|name| extract_domain(name)));
         values.benign.extend(stored.values_in_force(BenignEntryKind::Benign, now));
         values.allowed.extend(stored.values_in_force(BenignEntryKind::Allowed, now));
@@ -178,7 +178,7 @@ impl BenignValueService {
         Arc::new(IndexedLists::new(wanted))
     }
 
-    /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::declared_sites`].
+    /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::list_declared_sites`].
     pub fn entries_in_force(&self) -> Vec<BenignEntry> {
         let now = self.log.now().0;
         let is_listed = |entry: &&BenignEntry| entry.kind != BenignEntryKind::Refused && entry.is_in_force(now);
@@ -201,7 +201,7 @@ impl BenignValueService {
         let now = self.log.now().0;
         let entry = |text: &String| options.build_entry(kind, parse_value(text)?.to_string(), now);
         let entries = values.iter().map(entry).collect::<Result<Vec<BenignEntry>, ServiceError>>()?;
-        self.update_entries(None, |stored| stored.upsert_entries(&entries))?;
+        self.update_and_save_entries(None, |stored| stored.upsert_entries(&entries))?;
         Ok(entries)
     }
 
@@ -221,7 +221,7 @@ impl BenignValueService {
         let entry = BenignEntry { sha256: Some(sha256.clone()), ..entry };
 
         let bytes = json.len();
-        self.update_entries(Some((sha256.clone(), json)), |stored| {
+        self.update_and_save_entries(Some((sha256.clone(), json)), |stored| {
             stored.lists.insert(sha256, (list.clone(), bytes));
             stored.upsert_entries(std::slice::from_ref(&entry))
         })?;
@@ -231,7 +231,7 @@ impl BenignValueService {
     /// Removes the entries for these values or list names. Fails without a change if one has no entry. Blocks.
     pub fn remove(&self, values: &[String]) -> Result<Vec<BenignEntry>, ServiceError> {
         let mut removed = Vec::new();
-        self.update_entries(None, |stored| {
+        self.update_and_save_entries(None, |stored| {
             for text in values {
                 let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
                 // Refusals share this list, but only `remove_site_refusals` may lift them.
@@ -264,7 +264,7 @@ impl BenignValueService {
     }
 
     /// Stores a change, and the file of a new list, before applying it. Also deletes expired entries.
-    fn update_entries(
+    fn update_and_save_entries(
         &self,
         file: Option<(String, Vec<u8>)>,
         change: impl FnOnce(&mut StoredBenignEntries) -> Result<(), ServiceError>,
@@ -291,7 +291,7 @@ fn extract_domain(name: &str) -> Option<Observable> {
 }
 
 /// The domains and endpoints of the hubs that are members.
-fn roster_names(membership: &MembershipSnapshot) -> impl Iterator<Item = Observable> {
+fn list_member_hub_hosts(membership: &MembershipSnapshot) -> impl Iterator<Item = Observable> {
     let hubs = membership.roster.hubs().iter();
     let members = hubs.filter(|hub| matches!(hub.status, HubStatus::Active | HubStatus::Suspended));
     let names = members.flat_map(|hub| hub.endpoints.iter().map(|endpoint| &endpoint.host).chain([&hub.domain]));

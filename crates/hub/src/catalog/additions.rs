@@ -12,14 +12,14 @@ use super::Catalog;
 impl Catalog {
     /// The version that first contained all of this version's content. That is an earlier version if a STIX document has only had
     /// values removed since, with its objects and markings unchanged.
-    pub fn first_version_with_content(&self, record: &ObjectRecord) -> Result<ObjectVersion, StoreError> {
+    pub fn find_first_version_with_content(&self, record: &ObjectRecord) -> Result<ObjectVersion, StoreError> {
         let mut later = record.object;
         if record.format != STIX_MEDIA_TYPE {
             return Ok(later.version);
         }
 
         for earlier in
-            self.versions(&later.uuid)?.iter().rev().skip_while(|other| other.object.version >= record.object.version)
+            self.load_version_history(&later.uuid)?.iter().rev().skip_while(|other| other.object.version >= record.object.version)
         {
             if earlier.standing == ObjectStatus::Withdrawn || !self.only_drops_values(earlier.object, later)? {
                 break;
@@ -37,13 +37,13 @@ impl Catalog {
         let Some((old, new)) = self.open_if_readable(&earlier)?.zip(self.open_if_readable(&later)?) else {
             return Ok(false);
         };
-        let result = lacks_only_values(old.units(), new.units());
+        let result = differs_only_by_removed_values(old.units(), new.units());
         self.only_removals.insert((earlier, later), result);
         Ok(result)
     }
 }
 
-fn lacks_only_values(old: &Units, new: &Units) -> bool {
+fn differs_only_by_removed_values(old: &Units, new: &Units) -> bool {
     let mut new_units = new.iter().peekable();
     old.iter().all(|unit| new_units.next_if(|next| **next == *unit).is_some() || unit.kind == UnitKind::Attribute)
         && new_units.next().is_none()

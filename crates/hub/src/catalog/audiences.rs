@@ -60,7 +60,7 @@ fn find_members_in_log(
         };
 
         for (index, _) in (start..).zip(entries).filter(|(_, entry)| entry.leaf.kind == LeafKind::KeyGrant) {
-            if let Some(members) = read_granted_members(store, log, LeafIndex(index), audience)? {
+            if let Some(members) = read_and_cache_granted_members(store, log, LeafIndex(index), audience)? {
                 return Ok(members);
             }
         }
@@ -70,7 +70,7 @@ fn find_members_in_log(
 }
 
 /// The members that the key grant at `index` names, if it is the grant for `audience`.
-fn read_granted_members(
+fn read_and_cache_granted_members(
     store: &Store,
     log: &LogId,
     index: LeafIndex,

@@ -9,15 +9,15 @@ use super::{Catalog, SearchTerm};
 
 impl Catalog {
     /// Whether a version is an edition of a feed. A restore brings back pruned editions without their keys; they count too.
-    pub(crate) fn is_edition(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
-        match self.summary(record)? {
+    pub(crate) fn is_feed_edition(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
+        match self.load_summary(record)? {
             Some(summary) => Ok(summary.is_feed_edition()),
             None => Ok(self.last_pruned_version(&record.object.uuid)?.is_some()),
         }
     }
 
     /// The live version of each object that may be a feed. Empty while the index is being built.
-    pub(crate) fn list_feeds(&self) -> Result<Vec<ObjectRecord>, StoreError> {
+    pub(crate) fn list_feed_candidates(&self) -> Result<Vec<ObjectRecord>, StoreError> {
         let tagged = self.find_candidates_per_term(&[SearchTerm::Tag(FEED_TAG.to_owned())])?.pop().flatten();
         let mut feeds = Vec::new();
         for uuid in tagged.unwrap_or_default() {

@@ -50,12 +50,12 @@ impl Follower {
         Self { catalog, key: key.to_owned(), skips_stored: false }
     }
 
-    pub(crate) fn position(&self) -> Result<Option<Cursor>, StoreError> {
+    pub(crate) fn load_position(&self) -> Result<Option<Cursor>, StoreError> {
         let text = self.catalog.store.cursors.cursor(&self.key)?.and_then(|bytes| String::from_utf8(bytes).ok());
         text.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))
     }
 
-    pub(crate) fn set_position(&self, position: Cursor) -> Result<(), StoreError> {
+    pub(crate) fn save_position(&self, position: Cursor) -> Result<(), StoreError> {
         self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(position)?.as_bytes())
     }
 
@@ -69,7 +69,7 @@ impl Follower {
         &self,
         handle: impl FnOnce(&[Change]) -> Result<(), ServiceError>,
     ) -> Result<bool, ServiceError> {
-        let after = self.position()?.unwrap_or(Cursor::START);
+        let after = self.load_position()?.unwrap_or(Cursor::START);
         let mut feed = self.catalog.changes_after(after, PAGE);
         if self.skips_stored {
             feed = feed.only_removals();
@@ -78,7 +78,7 @@ impl Follower {
         let page = feed.next_page()?;
         if page.next != after {
             handle(&page.items)?;
-            self.set_position(page.next)?;
+            self.save_position(page.next)?;
         }
         Ok(page.more)
     }

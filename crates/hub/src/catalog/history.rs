@@ -31,7 +31,7 @@ pub(crate) fn load_history_releases(store: &Store, copy: &ObjectRecord) -> Resul
 }
 
 /// Whether a local copy is a history view that a restored hub fetched back from a peer, without the record of its release.
-pub(crate) fn is_recovered_view(store: &Store, copy: &ObjectRecord) -> Result<bool, StoreError> {
+pub(crate) fn is_recovered_history_view(store: &Store, copy: &ObjectRecord) -> Result<bool, StoreError> {
     if copy.header.is_none() {
         return Ok(false);
     }

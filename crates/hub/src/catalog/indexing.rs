@@ -16,7 +16,7 @@ use cresset_provenance::{NewPayload, StoreError};
 use super::collector::{ObjectIdentity, TermCollector};
 use super::stored_view::{self, SMALL_BYTES_MAX};
 use super::summary::{CatalogSummary, VerificationRecord};
-use super::{Catalog, title};
+use super::{Catalog, extract_short_title};
 
 const BATCH: usize = 256;
 pub(super) const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ impl Catalog {
         payload: NewPayload,
         verified: Option<ViewDigest>,
     ) -> Result<NewObject, StoreError> {
-        let indexed = self.index_units(identity_of(&record), units)?;
+        let indexed = self.build_index_data(identity_of(&record), units)?;
         Ok(self.new_indexed_object(record, indexed, payload, verified))
     }
 
@@ -55,19 +55,19 @@ impl Catalog {
         let is_small = payload.len() <= SMALL_BYTES_MAX;
         let verified = verified
             .map(|digest| if is_small { VerificationRecord::Small } else { VerificationRecord::Digest(digest) });
-        let (title, entry) = self.finish_entry(&record, indexed, verified.as_ref());
+        let (title, entry) = self.finish_entry_and_cache_graph(&record, indexed, verified.as_ref());
         let record = ObjectRecord { title, ..record };
         NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() }
     }
 
-    pub(crate) fn index_units(
+    pub(crate) fn build_index_data(
         &self,
         identity: ObjectIdentity<'_>,
         units: &Units,
     ) -> Result<ObjectIndexData, StoreError> {
         let schema = self.formats.schema(identity.format);
         let summary = CatalogSummary::from_units(units, schema);
-        let title = summary.as_ref().map_or_else(|| title(schema, units), |summary| summary.title.clone());
+        let title = summary.as_ref().map_or_else(|| extract_short_title(schema, units), |summary| summary.title.clone());
 
         let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
         let graph = self.add_links(identity, units, &mut entry)?;
@@ -80,12 +80,12 @@ impl Catalog {
     pub(crate) fn reindex(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(false) };
         let verified = stored_view::load_verification_record(self, &record.object);
-        let indexed = self.index_units(identity_of(record), view.units())?;
-        let (title, entry) = self.finish_entry(record, indexed, verified.as_ref());
+        let indexed = self.build_index_data(identity_of(record), view.units())?;
+        let (title, entry) = self.finish_entry_and_cache_graph(record, indexed, verified.as_ref());
         self.store.catalog.set_catalog_entry(&record.object, title, entry).map(|()| true)
     }
 
-    fn finish_entry(
+    fn finish_entry_and_cache_graph(
         &self,
         record: &ObjectRecord,
         indexed: ObjectIndexData,

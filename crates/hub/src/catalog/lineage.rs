@@ -14,8 +14,8 @@ use cresset_provenance::{Prefetch, Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::Catalog;
-use super::ownership::own_versions;
-use crate::log::erasures::version_at;
+use super::ownership::load_own_versions;
+use crate::log::erasures::find_version_at_leaf;
 
 /// Key prefix for the sources of each version of a local derived object.
 const SOURCES: &str = "lineage/sources/";
@@ -90,7 +90,7 @@ impl Catalog {
         let mut inputs = BTreeSet::new();
         for parent in parents.unwrap_or_default() {
             match self.store.logs.index_of(&parent.log, &parent.leaf) {
-                Ok(Some(index)) => inputs.extend(version_at(&self.store, &parent.log, index)?),
+                Ok(Some(index)) => inputs.extend(find_version_at_leaf(&self.store, &parent.log, index)?),
                 Ok(None) | Err(StoreError::UnknownLog { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -103,7 +103,7 @@ impl Catalog {
 }
 
 /// Whether this hub has published no derived object.
-pub(crate) fn is_empty(store: &Store) -> Result<bool, StoreError> {
+pub(crate) fn has_no_derived_objects(store: &Store) -> Result<bool, StoreError> {
     // Check `DEPENDENTS`, because `SOURCES` rows may be large.
     Ok(store.cursors.cursors_from(DEPENDENTS, "", 1)?.is_empty())
 }
@@ -140,7 +140,7 @@ pub(crate) fn store_sources(
     mut all: BTreeSet<LineageSource>,
 ) -> Result<(), StoreError> {
     let before = load_sources(&catalog.store, &uuid, version)?;
-    if own_versions(catalog, &uuid)?.iter().any(|record| record.object.version == version) {
+    if load_own_versions(catalog, &uuid)?.iter().any(|record| record.object.version == version) {
         all.extend(before.iter().flatten());
     }
     if before.as_ref() == Some(&all) {
@@ -164,7 +164,7 @@ pub(crate) fn load_dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<De
     rows.iter().map(|(_, bytes)| decode(bytes)).collect()
 }
 
-pub(crate) fn withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
+pub(crate) fn build_withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
     (format!("{WITHDRAWN}{}", source.row_key()), Some(codec::encode(&WithdrawCode(class))))
 }
 

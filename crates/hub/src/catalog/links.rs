@@ -18,7 +18,7 @@ const HAS_VARIANTS: &str = "catalog/link-variants";
 const FEW: usize = 16;
 
 impl Catalog {
-    /// Adds a document's links to `entry`. For a local document, returns its graph for [`Catalog::take_graph`].
+    /// Adds a document's links to `entry`. For a local document, returns its graph for [`Catalog::take_cached_graph`].
     pub(super) fn add_links(
         &self,
         identity: ObjectIdentity<'_>,
@@ -40,7 +40,7 @@ impl Catalog {
     }
 
     /// Takes the cached graph of a just-stored local document, which avoids opening it to find its dependents.
-    pub(crate) fn take_graph(&self, record: &ObjectRecord) -> Option<Graph> {
+    pub(crate) fn take_cached_graph(&self, record: &ObjectRecord) -> Option<Graph> {
         self.newest_graph.lock().take_if(|(root, _)| *root == record.object_root).map(|(_, graph)| graph)
     }
 
@@ -61,7 +61,7 @@ impl Catalog {
     }
 
     /// The terms of all variants in which documents may have a link.
-    pub(crate) fn link_variant_terms(&self, link: Link) -> Result<Vec<Term>, StoreError> {
+    pub(crate) fn load_link_variant_terms(&self, link: Link) -> Result<Vec<Term>, StoreError> {
         self.store.catalog.terms_within(self.hasher()?.hash_link_variant(link, None))
     }
 

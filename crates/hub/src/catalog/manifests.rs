@@ -7,7 +7,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
-use super::ownership::accepted_versions;
+use super::ownership::load_accepted_versions;
 use super::{Catalog, Follower, Query};
 
 /// The status of an attachment's manifest.
@@ -73,7 +73,7 @@ fn find_live_record(store: &Store, id: &ObjectUuid) -> Result<Option<ObjectRecor
 
 /// [`ManifestCatalog::manifest_status`] for a backup, which may run while the hub is stopped.
 pub fn manifest_status(store: &Store, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
-    let mut copies = accepted_versions(store, id)?;
+    let mut copies = load_accepted_versions(store, id)?;
     copies.retain(|record| record.format == ATTACHMENT_MEDIA_TYPE);
     Ok(if copies.is_empty() {
         ManifestStatus::Unknown

@@ -66,7 +66,7 @@ pub use origins::TransferOrigin;
 pub use partial::PartialView;
 pub(crate) use partial::{BEGINNING_UNITS, is_in_beginning};
 pub(crate) use partner_rosters::VERSION_STEP;
-pub use summary::{Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, title};
+pub use summary::{Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title};
 use terms::IndexHasher;
 pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
 pub use timeline::TimelineQuery;
@@ -161,12 +161,12 @@ impl Catalog {
     }
 
     /// One record for each version that was published or admitted, oldest first, withdrawn ones included.
-    pub fn versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+    pub fn load_version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
         self.store.catalog.version_history(uuid)
     }
 
     /// The summary of a version. `None` if it is erased or unreadable, or has no container.
-    pub fn summary(&self, record: &ObjectRecord) -> Result<Option<CatalogSummary>, StoreError> {
+    pub fn load_summary(&self, record: &ObjectRecord) -> Result<Option<CatalogSummary>, StoreError> {
         self.summaries_read.fetch_add(1, Ordering::Relaxed);
         let Some(details) = self.store.catalog.details(record)? else { return Ok(None) };
         if let Some(summary) =
@@ -247,7 +247,7 @@ impl Catalog {
     }
 
     /// The number of changes whose extracts are not stored yet.
-    pub fn extract_lag(&self) -> Result<u64, StoreError> {
+    pub fn count_changes_awaiting_extracts(&self) -> Result<u64, StoreError> {
         let extracted = *self.extracted.lock();
         extracted.map_or(Ok(0), |position| Ok(self.feed_head()?.changes_since(position)))
     }

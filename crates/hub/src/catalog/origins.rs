@@ -120,7 +120,7 @@ impl Catalog {
     }
 
     /// A short origin label such as `FI in north`; `None` unless imported. Reads the store only for objects of importing hubs.
-    pub fn import_origin_label(
+    pub fn describe_import_origin(
         &self,
         membership: &MembershipSnapshot,
         record: &ObjectRecord,
@@ -155,7 +155,7 @@ impl Catalog {
     /// Finds the country in which an object imported from a partner consortium was first published. The record
     /// itself names only the hub that imported it. Returns `None` unless the object is imported, and the
     /// placeholder `ZZ` if its origin cannot be verified.
-    pub(crate) fn origin_country(
+    pub(crate) fn find_import_origin_country(
         &self,
         membership: &MembershipSnapshot,
         record: &ObjectRecord,
@@ -195,7 +195,7 @@ impl Catalog {
         import: &ImportRecord,
     ) -> Result<Option<Country>, StoreError> {
         let Some(partner) = self.find_partner(roster, &import.partner) else { return Ok(None) };
-        let Some(chain) = self.partner_chain(&partner)? else { return Ok(None) };
+        let Some(chain) = self.load_partner_roster_chain(&partner)? else { return Ok(None) };
         let Some(origin) = import.origin else { return Ok(None) };
         Ok(chain.effective().hub(&origin).map(|hub| hub.country))
     }
@@ -237,7 +237,7 @@ impl Catalog {
     }
 
     /// A partner's roster chain, as published by the importing hub; `None` if there is no valid chain.
-    pub fn partner_chain(&self, partner: &Partner) -> Result<Option<Arc<RosterChain>>, StoreError> {
+    pub fn load_partner_roster_chain(&self, partner: &Partner) -> Result<Option<Arc<RosterChain>>, StoreError> {
         match self.load_verified_chain(partner) {
             Err(OriginVerificationError::Store(error)) => Err(error),
             chain => Ok(chain.ok()),
@@ -259,7 +259,7 @@ impl Catalog {
     /// The newest chain that the importing hub has published. It is self-verifying, so a copy held for review is acceptable.
     fn load_verified_chain(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginVerificationError> {
         let records =
-            self.store.catalog.object_records(&partner_rosters::object_uuid(&partner.hub, &partner.consortium))?;
+            self.store.catalog.object_records(&partner_rosters::derive_roster_object_uuid(&partner.hub, &partner.consortium))?;
         // Skip notices of a superseded version, which have a single unit.
         let usable =
             records.iter().filter(|copy| copy.origin == partner.hub && copy.data_key.is_some() && copy.units > 1);

@@ -32,15 +32,15 @@ pub(crate) enum Recipients {
 }
 
 /// The versions that establish ownership. Held and dropped ones are excluded, or a third party's copy could lock the owner out.
-pub fn accepted_versions(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+pub fn load_accepted_versions(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut versions = store.catalog.object_records(uuid)?;
     versions.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
     Ok(versions)
 }
 
 /// The versions that this hub published, oldest first.
-pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
-    let mut versions = accepted_versions(&catalog.store, uuid)?;
+pub fn load_own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut versions = load_accepted_versions(&catalog.store, uuid)?;
     versions.retain(|record| record.origin == catalog.me);
     // Callers read the last copy of a version, so that must not be one that a restore left without content or recipients.
     versions.sort_by_key(|record| (record.object.version, !record.is_content_lost(), record.header.is_none()));
@@ -85,13 +85,13 @@ pub(crate) fn load_recipients(catalog: &Catalog, record: &ObjectRecord) -> Resul
         return Ok(Recipients::Recorded(tables));
     }
 
-    let mut hubs = possible_holders(catalog, record)?;
+    let mut hubs = find_other_key_holders(catalog, record)?;
     hubs.extend(tables.iter().flat_map(|table| table.groups_of_recipients().into_values().flatten()));
     Ok(Recipients::Unknown(hubs))
 }
 
 /// The other hubs that have the key of a view that a peer gave back.
-pub(super) fn possible_holders(catalog: &Catalog, view: &ObjectRecord) -> Result<BTreeSet<HubId>, StoreError> {
+pub(super) fn find_other_key_holders(catalog: &Catalog, view: &ObjectRecord) -> Result<BTreeSet<HubId>, StoreError> {
     let mut hubs = audiences::find_view_key_holders(&catalog.store, &view.object)?;
     hubs.remove(&catalog.me);
     Ok(hubs)
@@ -100,7 +100,7 @@ pub(super) fn possible_holders(catalog: &Catalog, view: &ObjectRecord) -> Result
 /// Whether any of these copies is a local one that is not withdrawn, and whose release may have had views that this hub cannot name.
 pub(crate) fn has_unknown_recipients(catalog: &Catalog, copies: &[ObjectRecord]) -> Result<bool, StoreError> {
     for copy in copies.iter().filter(|copy| copy.standing == ObjectStatus::Own && copy.header.is_some()) {
-        if !history::is_recovered_view(&catalog.store, copy)? {
+        if !history::is_recovered_history_view(&catalog.store, copy)? {
             return Ok(true);
         }
     }
@@ -130,7 +130,7 @@ pub fn was_released_to_nobody(catalog: &Catalog, record: &ObjectRecord) -> Resul
 
 /// Whether an operator named hubs or groups for the newest local version.
 pub fn has_named_recipients(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-    let Some(newest) = own_versions(catalog, uuid)?.pop() else { return Ok(false) };
+    let Some(newest) = load_own_versions(catalog, uuid)?.pop() else { return Ok(false) };
     let table = load_release_table(catalog, &newest)?;
     Ok(table.is_some_and(|table| !table.named.is_empty() || !table.situation.addressed_groups.is_empty()))
 }

@@ -50,7 +50,7 @@ impl Catalog {
         record: &ObjectRecord,
         any_of: &[SearchTerm],
     ) -> Result<Option<PartialView>, StoreError> {
-        match self.open_elements(record, any_of) {
+        match self.open_matching_elements(record, any_of) {
             Ok(None) => Ok(self.open_if_readable(&record.object)?.map(|view| PartialView { view, positions: None })),
             Err(error) if error.is_of_one_payload() => Ok(None),
             result => result,
@@ -70,7 +70,7 @@ impl Catalog {
     }
 
     /// `None` if the whole version has to be opened.
-    fn open_elements(&self, record: &ObjectRecord, any_of: &[SearchTerm]) -> Result<Option<PartialView>, StoreError> {
+    fn open_matching_elements(&self, record: &ObjectRecord, any_of: &[SearchTerm]) -> Result<Option<PartialView>, StoreError> {
         // Hashing the terms of a bulk look-up must not cost more than opening the object.
         if any_of.len() as u64 >= record.units || !any_of.iter().all(SearchTerm::is_indexed_per_unit) {
             return Ok(None);
@@ -82,7 +82,7 @@ impl Catalog {
         let Some(matches) = self.store.catalog.units_with(record, &terms)? else { return Ok(None) };
         Ok(self
             .open_chunks_containing(record, &matches)?
-            .map(|(view, positions)| keep_matches(view, positions, &matches)))
+            .map(|(view, positions)| retain_matching_elements(view, positions, &matches)))
     }
 
     /// The units of the chunks that hold some positions, each with its own position. `None` if the version has no chunks.
@@ -101,7 +101,7 @@ impl Catalog {
 }
 
 /// Drops the elements that merely share a chunk with a match.
-fn keep_matches(view: VerifiedView, positions: Vec<usize>, matches: &[usize]) -> PartialView {
+fn retain_matching_elements(view: VerifiedView, positions: Vec<usize>, matches: &[usize]) -> PartialView {
     let mut wanted = HashSet::<Vec<PathStep>>::new();
     for (unit, position) in view.units().iter().zip(&positions) {
         if unit.kind == UnitKind::Container || matches.binary_search(position).is_ok() {

@@ -85,7 +85,7 @@ impl Format for PartnerRosters {
     }
 }
 
-pub(crate) fn object_uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
+pub(crate) fn derive_roster_object_uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
     let name = format!("cresset:partner-rosters/{importer}/{partner}");
     ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
 }
@@ -96,7 +96,7 @@ pub(crate) fn build_roster_object(importer: &HubId, chain: &RosterChain) -> CtiO
     let partner = chain.founding().consortium();
     let file = chain.to_file();
     let marking = Marking::new(Tlp::Green);
-    let id = object_uuid(importer, &partner);
+    let id = derive_roster_object_uuid(importer, &partner);
     let bytes = file.to_bytes();
 
     // There are two units with one JSON string each: the partner's id, and its rosters in Base64.

@@ -10,7 +10,7 @@ use super::stored_view::{self, StoredViewError};
 
 impl Catalog {
     /// The payload as it was received or published. `None` if it is absent, erased, lost or damaged.
-    pub(crate) fn payload_if_readable(&self, object: &ObjectRef) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(crate) fn load_payload_if_readable(&self, object: &ObjectRef) -> Result<Option<Vec<u8>>, StoreError> {
         match self.read_whole_payload(object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => Err(error),
             payload => Ok(payload.unwrap_or_default()),

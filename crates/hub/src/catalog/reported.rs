@@ -59,7 +59,7 @@ impl IndexHasher<'_> {
 impl Catalog {
     /// All dates that a version states, without any policy applied.
     pub fn load_stated_dates(&self, record: &ObjectRecord) -> Result<StatedDates, StoreError> {
-        if let Some(authorship) = self.summary(record)?.and_then(|summary| summary.authorship) {
+        if let Some(authorship) = self.load_summary(record)?.and_then(|summary| summary.authorship) {
             return Ok(authorship
                 .dates
                 .iter()

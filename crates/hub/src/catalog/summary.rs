@@ -245,7 +245,7 @@ impl CatalogSummary {
         let ListedParts { tags, title_class, authorship } = parts;
 
         Some(Self {
-            title: title(schema, units),
+            title: extract_short_title(schema, units),
             title_class: title_class.unwrap_or(container),
             source: of_object(schema, units, FieldRoles::CREATOR_ID).filter(|id| id.len() <= NAME_BYTES_MAX),
             source_name: creator_organisation_name(schema, units),
@@ -291,7 +291,7 @@ impl CatalogSummary {
 }
 
 /// An object's title for lists; empty if it has none. A long one is cut, and ends with an ellipsis.
-pub fn title(schema: &dyn Schema, units: &Units) -> String {
+pub fn extract_short_title(schema: &dyn Schema, units: &Units) -> String {
     shorten_title(&of_object(schema, units, FieldRoles::TITLE).unwrap_or_default())
 }
 

@@ -35,11 +35,11 @@ pub(crate) fn is_hidden(store: &Store, record: &ObjectRecord) -> Result<bool, St
         return Ok(false);
     }
 
-    Ok(store.cursors.cursor(&hidden_key(&record.object))?.is_some())
+    Ok(store.cursors.cursor(&hidden_marker_key(&record.object))?.is_some())
 }
 
 /// The name of the row that exists while [`is_hidden`] holds.
-pub(crate) fn hidden_key(copy: &ObjectRef) -> String {
+pub(crate) fn hidden_marker_key(copy: &ObjectRef) -> String {
     format!("{HIDDEN}{}/{:016x}", copy.log, copy.index.0)
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn is_superseded_or_withdrawn(store: &Store, view: &NodeHash) -> Resu
     Ok(store.cursors.cursor(&format!("{ENDED}{view}"))?.is_some())
 }
 
-pub(crate) fn ended_row(view: &NodeHash) -> RowChange {
+pub(crate) fn build_ended_view_row(view: &NodeHash) -> RowChange {
     (format!("{ENDED}{view}"), Some(Vec::new()))
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct DeliveredSuccessor {
 
 impl DeliveredSuccessor {
     /// Journals it, unless it replaces nothing or has been overtaken.
-    pub(crate) fn journal_if_needed(&self, store: &Store) -> Result<(), StoreError> {
+    pub(crate) fn store_if_newer_version(&self, store: &Store) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, .. } = self.object;
         // The earlier version may be hidden already, because its supersession in the log can arrive first.
         let versions = store.catalog.version_history(&uuid)?;
@@ -156,11 +156,11 @@ impl SupersededScope {
         decided.iter().map(|(_, row)| decode(row)).collect()
     }
 
-    pub(crate) fn decided_row(&self) -> RowChange {
+    pub(crate) fn build_decided_scope_row(&self) -> RowChange {
         (format!("{DECIDED}{}", self.uuid), Some(codec::encode(self)))
     }
 
-    pub(crate) fn logged_row(&self, log: &LogId) -> RowChange {
+    pub(crate) fn build_logged_scope_row(&self, log: &LogId) -> RowChange {
         (format!("{LOGGED}{log}/{}", self.uuid), Some(codec::encode(self)))
     }
 

@@ -85,7 +85,7 @@ async fn objects_are_found_and_summarised_without_being_opened() {
     assert_eq!(scan(&hub, &Query { format: Some(live(&hub, 1).format), ..Query::default() }), [1, 2]);
     assert!(scan(&hub, &Query { origins: vec![HubId([9; 16])], ..Query::default() }).is_empty());
 
-    let summary = catalog.summary(&live(&hub, 1)).unwrap().unwrap();
+    let summary = catalog.load_summary(&live(&hub, 1)).unwrap().unwrap();
     assert_eq!(catalog.counters().objects_opened, opened);
     assert_eq!((summary.title.as_str(), summary.source_name.as_str()), ("Beacons", "Grid SOC"));
     let tags: Vec<_> =
@@ -208,14 +208,14 @@ async fn an_unindexed_object_is_never_missed_and_is_indexed_after_a_start() {
     publish(&hub, 1, 1, vec![attribute("ip-dst", "203.0.114.7")]).await;
     let record = live(&hub, 1);
     let catalog = &hub.services.catalog;
-    let summary = catalog.summary(&record).unwrap();
+    let summary = catalog.load_summary(&record).unwrap();
     let nothing = ProcessedLeaf::nothing(record.object.log, record.object.index);
     let payload = NewPayload::from(catalog.store.objects.payload(&record.object).unwrap().unwrap());
     let record = ObjectRecord { title: "Beacons".into(), ..record };
     let object = NewObject { record, payload, observables: Vec::new() };
     catalog.store.receive(vec![ProcessedLeaf { object: Some(object), ..nothing }]).unwrap();
     assert_eq!([find(&hub, value("203.0.114.7")), find(&hub, value("203.0.114.8"))], [[1], [1]]);
-    assert_eq!(catalog.summary(&live(&hub, 1)).unwrap(), summary);
+    assert_eq!(catalog.load_summary(&live(&hub, 1)).unwrap(), summary);
 
     let hub = hub.restart().await;
     let indexed = async {
@@ -225,7 +225,7 @@ async fn an_unindexed_object_is_never_missed_and_is_indexed_after_a_start() {
     };
     tokio::time::timeout(Duration::from_secs(60), indexed).await.unwrap();
     assert_eq!([find(&hub, value("203.0.114.7")), find(&hub, value("203.0.114.8"))], [vec![1], vec![]]);
-    assert_eq!(hub.services.catalog.summary(&live(&hub, 1)).unwrap(), summary);
+    assert_eq!(hub.services.catalog.load_summary(&live(&hub, 1)).unwrap(), summary);
 }
 
 fn holds_canary(path: &Path) -> bool {
@@ -302,5 +302,5 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
     });
     assert!(!has_more.unwrap());
     assert_eq!(seen, [3]);
-    assert_eq!(follower.position().unwrap(), Some(head));
+    assert_eq!(follower.load_position().unwrap(), Some(head));
 }

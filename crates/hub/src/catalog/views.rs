@@ -13,7 +13,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use minicbor::{Decode, Encode};
 
-use super::ownership::{load_release_table_at, possible_holders};
+use super::ownership::{load_release_table_at, find_other_key_holders};
 use super::{Catalog, history};
 
 /// A per-recipient view of a released object, identified by the log leaf that WITHDRAW and ERASE entries refer to.
@@ -55,7 +55,7 @@ impl ReleasedView {
 }
 
 /// Orders a local copy's units as in its decision table, with the top-level unit first. An imported view may have it elsewhere.
-pub(crate) fn to_planned_order(units: &Units) -> Units {
+pub(crate) fn reorder_container_first(units: &Units) -> Units {
     let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
     if container == 0 {
         return units.clone();
@@ -65,7 +65,7 @@ pub(crate) fn to_planned_order(units: &Units) -> Units {
 }
 
 impl Catalog {
-    pub(crate) fn views_of_copies(&self, records: &[ObjectRecord]) -> Result<Vec<ReleasedView>, StoreError> {
+    pub(crate) fn load_views_of_copies(&self, records: &[ObjectRecord]) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
         let mut seen = BTreeSet::new();
 
@@ -73,31 +73,31 @@ impl Catalog {
         let mut records = Vec::from_iter(records);
         records.sort_by_key(|record| (record.object.version, record.header.is_some()));
         for record in records {
-            views.extend(self.views_of_copy(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
+            views.extend(self.load_views_of_copy(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
         }
         Ok(views)
     }
 
     /// The views of a local copy, including those that new members got as history.
-    pub(crate) fn views_of_copy(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
+    pub(crate) fn load_views_of_copy(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = match record.header {
-            None => self.views_of_release(&record.object)?,
-            Some(_) => vec![self.view_without_release(record)?],
+            None => self.load_views_of_release(&record.object)?,
+            Some(_) => vec![self.load_recovered_view(record)?],
         };
-        views.extend(self.history_views(record)?);
+        views.extend(self.load_history_views(record)?);
         Ok(views)
     }
 
-    pub(crate) fn history_views(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
+    pub(crate) fn load_history_views(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
         for release in history::load_history_releases(&self.store, record)? {
-            views.extend(self.views_of_release(&release.object)?);
+            views.extend(self.load_views_of_release(&release.object)?);
         }
         Ok(views)
     }
 
     /// The view that a peer gave back, which is all that is known of a release whose record is lost.
-    fn view_without_release(&self, copy: &ObjectRecord) -> Result<ReleasedView, StoreError> {
+    fn load_recovered_view(&self, copy: &ObjectRecord) -> Result<ReleasedView, StoreError> {
         let ObjectRef { version, log, index, .. } = copy.object;
         let leaf = self.store.logs.entry(&log, index)?.leaf;
 
@@ -105,17 +105,17 @@ impl Catalog {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
             version,
             is_direct: false,
-            hubs: possible_holders(self, copy)?,
+            hubs: find_other_key_holders(self, copy)?,
             envelope: copy.header,
             // History has no direct views that could be missing.
-            is_release_lost: !history::is_recovered_view(&self.store, copy)?,
+            is_release_lost: !history::is_recovered_history_view(&self.store, copy)?,
         })
     }
 
     /// Reads from the log who was sent what of a version, for example in order to withdraw it. Publishing logs a
     /// RELEASE entry (a leaf) with the decision, and then one entry for each view: the version as redacted for one
     /// group of hubs. Returns those views with their recipients, or the RELEASE entry itself if there are none.
-    pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
+    pub(crate) fn load_views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
         // The decision's record says how many views there are. It may have been lost.
         let opening = self.store.logs.opening(&object.log, object.index)?;
         let release = opening.and_then(|opening| ReleaseShare::decode(&opening.share).ok());

@@ -63,13 +63,13 @@ impl IndexHasher<'_> {
     }
 
     fn hash_word(self, kind: u8, word: &str) -> Hashed {
-        let [first, second, third, fourth] = prefix_levels(word);
+        let [first, second, third, fourth] = split_into_prefix_levels(word);
         self.0.nested(kind, &[first, second, third, fourth, (word.as_bytes(), WHOLE_WORD_BYTES)])
     }
 
     fn hash_prefix(self, kind: u8, prefix: &str) -> Option<Hashed> {
         let chars = prefix.chars().count();
-        let levels = prefix_levels(prefix);
+        let levels = split_into_prefix_levels(prefix);
         let known = LEVELS.iter().filter(|level| level.0 <= chars).count();
         levels.get(..known).filter(|known| !known.is_empty()).map(|known| self.0.nested(kind, known))
     }
@@ -83,7 +83,7 @@ fn reverse_word(word: &str) -> String {
     word.chars().rev().collect()
 }
 
-fn prefix_levels(word: &str) -> [(&[u8], usize); 4] {
+fn split_into_prefix_levels(word: &str) -> [(&[u8], usize); 4] {
     LEVELS.map(|(chars, bytes)| (beginning(word, chars).as_bytes(), bytes))
 }
 

@@ -207,7 +207,7 @@ impl ValueAssessment {
         match self.hubs {
             // Its sources were not counted.
             1 => "one hub".to_owned(),
-            hubs => SourceGroups::describe(self.sources.into(), hubs.into()),
+            hubs => SourceGroups::describe_counts(self.sources.into(), hubs.into()),
         }
     }
 

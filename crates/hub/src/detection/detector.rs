@@ -67,7 +67,7 @@ struct ObjectReports {
 impl Memo for ObjectReports {
     fn bytes(&self) -> usize {
         let texts: usize = self.by_value.iter().map(|(value, ..)| value.len()).sum();
-        size_of_val(&*self.by_value) + texts + self.source.bytes()
+        size_of_val(&*self.by_value) + texts + self.source.heap_bytes()
     }
 }
 
@@ -88,7 +88,7 @@ impl<'a> IndicatorAssessor<'a> {
         let mut assessor = Self {
             reader: reader.with_all_formats(),
             sightings,
-            guard: sightings.publisher.benign().current_guard(),
+            guard: sightings.publisher.benign().get_or_rebuild_guard(),
             now: sightings.log.now().0,
             min_score: 0,
             has_scores: false,
@@ -101,7 +101,7 @@ impl<'a> IndicatorAssessor<'a> {
         };
 
         // A false positive or expiry applies to its value in every object, so collect the disputed values first.
-        for object in sightings.disputed_objects()? {
+        for object in sightings.refresh_and_list_disputed_objects()? {
             assessor.add_disputed_values(&object)?;
         }
         Ok(assessor)
@@ -144,19 +144,19 @@ impl<'a> IndicatorAssessor<'a> {
         indicators: &[Indicator],
     ) -> Result<Vec<DetectionDecision>, StoreError> {
         let (sightings, stored) = match handle {
-            Some(handle) => (self.load_sighting_times(handle)?, self.reader.reported_at(handle)?),
+            Some(handle) => (self.load_sighting_times(handle)?, self.reader.load_report_time(handle)?),
             None => (HashMap::new(), UnixSeconds(self.now)),
         };
 
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
-            let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.values_to_look_up(indicator)).collect();
-            self.cache_assessments(values.iter().flatten().map(|value| &**value))?;
+            let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.select_values_to_look_up(indicator)).collect();
+            self.assess_and_cache_values(values.iter().flatten().map(|value| &**value))?;
             for (indicator, values) in batch.iter().zip(&values) {
                 let sighted = sightings.get(&indicator.uuid).copied();
                 let report =
                     IndicatorReport::from_indicator(indicator, stored).with_sightings(sighted.unwrap_or_default());
-                decisions.push(self.decide_indicator(indicator, report, values));
+                decisions.push(self.decide_detection_fitness(indicator, report, values));
             }
         }
         Ok(decisions)
@@ -168,7 +168,7 @@ impl<'a> IndicatorAssessor<'a> {
     }
 
     /// The objects whose scores may depend on these indicators, hidden ones included. Never to be served.
-    pub fn objects_sharing_values<'i>(
+    pub fn find_objects_sharing_values<'i>(
         &self,
         indicators: impl Iterator<Item = &'i Indicator>,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
@@ -216,7 +216,7 @@ impl<'a> IndicatorAssessor<'a> {
     /// Decides whether an indicator should be used for detection or blocking, with what score, and until when that
     /// answer holds. `report` is what its own object says about it. What all visible objects say about its `values`
     /// is taken from the cache, which the caller has filled.
-    fn decide_indicator(
+    fn decide_detection_fitness(
         &self,
         indicator: &Indicator,
         report: IndicatorReport,
@@ -228,7 +228,7 @@ impl<'a> IndicatorAssessor<'a> {
 
         // Prefer what all objects say to this report alone. An indicator of several values, such as a domain with
         // an address, is only as good as its weakest one.
-        let assessment = self.find_weakest_part(&report, of_values.clone()).unwrap_or(alone);
+        let assessment = self.find_weakest_applicable_assessment(&report, of_values.clone()).unwrap_or(alone);
         let score = assessment.score();
 
         // Its author did not mean it for detection, and time does not change that.
@@ -250,7 +250,7 @@ impl<'a> IndicatorAssessor<'a> {
     }
 
     /// The assessment of the weakest part of a composite value, if it applies to `report`.
-    fn find_weakest_part(
+    fn find_weakest_applicable_assessment(
         &self,
         report: &IndicatorReport,
         parts: impl Iterator<Item = ValueAssessment>,
@@ -259,10 +259,10 @@ impl<'a> IndicatorAssessor<'a> {
 
         // Another report of the value does not extend this report's validity, but a false positive always counts.
         let is_false_positive = matches!(weakest.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)));
-        (report.is_valid(self.now) || is_false_positive).then_some(weakest)
+        (report.is_valid_at(self.now) || is_false_positive).then_some(weakest)
     }
 
-    fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
+    fn select_values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
         match self.has_scores {
             true => canonical_values(indicator),
             false if self.disputed.is_empty() && self.false_positives.is_empty() => Vec::new(),
@@ -272,10 +272,10 @@ impl<'a> IndicatorAssessor<'a> {
 
     fn is_disputed(&self, value: &str) -> bool {
         self.disputed.contains(value)
-            || self.false_positives.apply_to_times(LatestSightingTimes::default(), &self.reader, value).is_dispute()
+            || self.false_positives.merge_into_sighting_times(LatestSightingTimes::default(), &self.reader, value).is_dispute()
     }
 
-    fn cache_assessments<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
+    fn assess_and_cache_values<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
         let mut assessed = self.assessed.borrow_mut();
         if assessed.len() > CACHED_VALUES_MAX {
             assessed.clear();
@@ -331,7 +331,7 @@ impl<'a> IndicatorAssessor<'a> {
 
         of_value.map(move |(_, uuid, report)| {
             let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
-            report.with_sightings(self.false_positives.apply_to_times(sighted, &self.reader, value))
+            report.with_sightings(self.false_positives.merge_into_sighting_times(sighted, &self.reader, value))
         })
     }
 
@@ -345,17 +345,17 @@ impl<'a> IndicatorAssessor<'a> {
             *cache = SourceCache::default();
         }
 
-        let source = self.read_source(object)?.map(Rc::new);
+        let source = self.load_reports_and_sightings(object)?.map(Rc::new);
         cache.reports += 1 + source.as_ref().map_or(0, |source| source.reports.by_value.len());
         cache.sources.insert(*object, source.clone());
         Ok(source)
     }
 
-    fn read_source(&self, object: &ObjectUuid) -> Result<Option<ReportSource>, StoreError> {
+    fn load_reports_and_sightings(&self, object: &ObjectUuid) -> Result<Option<ReportSource>, StoreError> {
         // TLP:RED is decrypted only on request, and must not affect the score of a value that is shared more widely.
-        let reader = self.reader.for_related_objects().for_unmarked_output();
+        let reader = self.reader.without_red_or_authorship().for_unmarked_output();
         let Some(handle) = reader.current_handle(object)? else { return Ok(None) };
-        let reported = reader.reported_at(&handle)?;
+        let reported = reader.load_report_time(&handle)?;
 
         let make = |authorised: AuthorisedView| Some(self.collect_reports(&authorised, reported));
         let Some(reports) = reader.derive_cached(&handle, make)? else { return Ok(None) };
@@ -396,7 +396,7 @@ impl<'a> IndicatorAssessor<'a> {
         }
 
         // Then the stored false positives, which outlive their attributes.
-        for (object, sightings) in self.sightings.reported_objects(&self.reader, &self.false_positives)? {
+        for (object, sightings) in self.sightings.find_false_positives_by_object(&self.reader, &self.false_positives)? {
             let digests = sightings.into_iter().map(|sighting| digest(&sighting.0));
             disputes.add_dispute(object, digests.fold(0, u64::wrapping_add));
         }

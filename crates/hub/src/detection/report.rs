@@ -56,7 +56,7 @@ impl StatedTimes {
     pub fn from_indicator(indicator: &Indicator, version_time: u64) -> Self {
         let needs_modified = indicator.last_seen.is_none() && indicator.modified != version_time;
         Self {
-            ages: indicator.observables.iter().any(can_change_owner),
+            ages: indicator.observables.iter().any(is_reassignable_identifier),
             modified: needs_modified.then_some(to_u32_seconds(indicator.modified)),
             last_seen: indicator.last_seen.map(to_u32_seconds),
             first_seen: indicator.first_seen.map(to_u32_seconds),
@@ -97,7 +97,7 @@ impl IndicatorReport {
     }
 
     /// Whether a time is within its stated validity.
-    pub fn is_valid(&self, now: u64) -> bool {
+    pub fn is_valid_at(&self, now: u64) -> bool {
         (self.from..self.until).contains(&to_u32_seconds(now))
     }
 
@@ -118,7 +118,7 @@ pub(super) fn prevailing_verdict(false_positive: u32, expired: u32) -> (Sighting
 }
 
 /// Whether the value ages: addresses and names are cleaned up or reassigned, but a hash or a rule keeps its meaning.
-fn can_change_owner(observable: &Observable) -> bool {
+fn is_reassignable_identifier(observable: &Observable) -> bool {
     use Observable::{Address, Domain, Mailbox, Network, Service, Url};
     matches!(observable, Address(_) | Network(_) | Service(..) | Domain(_) | Url(_) | Mailbox(_))
 }

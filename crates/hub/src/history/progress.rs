@@ -82,7 +82,7 @@ pub struct IncomingHistory {
 impl HistoryProgress {
     /// Loads how far this hub is with sending history to each other hub, and what history it has received.
     /// `obstacle` is why it cannot send at the moment, if so.
-    pub(super) fn read(log: &LocalLog, obstacle: Option<String>) -> Result<Self, StoreError> {
+    pub(super) fn load(log: &LocalLog, obstacle: Option<String>) -> Result<Self, StoreError> {
         let snapshot = log.membership.snapshot();
         let mut other_hubs = Vec::from_iter(snapshot.roster.hubs().iter().filter(|hub| hub.id != log.me));
         other_hubs.sort_by_key(|hub| hub.country);

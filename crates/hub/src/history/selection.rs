@@ -13,7 +13,7 @@ use cresset_protocol::log::slot::LeafRef;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{load_release_table, own_versions};
+use crate::catalog::ownership::{load_release_table, load_own_versions};
 use crate::catalog::{Catalog, history};
 use crate::publish::plan::backfill::HistoryCandidate;
 
@@ -56,7 +56,7 @@ struct Newcomers {
 
 impl Selector<'_> {
     /// Finds the hubs to which a local copy is due as history. Returns `None` if the grant does not cover it.
-    pub(super) fn select(&self, copy: ObjectRecord) -> Result<Option<Selection>, StoreError> {
+    pub(super) fn select_if_covered(&self, copy: ObjectRecord) -> Result<Option<Selection>, StoreError> {
         let Some(copies) = self.load_copies_if_eligible(&copy)? else { return Ok(None) };
         let releases = self.load_releases(&copy, &copies)?;
         let Some(earlier) = releases.selected else { return Ok(None) };
@@ -89,7 +89,7 @@ impl Selector<'_> {
         }
 
         // Only the current version of this hub's own object is sent: none that is superseded, withdrawn or imported.
-        let mut copies = own_versions(catalog, &copy.object.uuid)?;
+        let mut copies = load_own_versions(catalog, &copy.object.uuid)?;
         copies.retain(|other| other.object.version >= copy.object.version);
         let is_current =
             |other: &ObjectRecord| other.object.version == copy.object.version && other.standing == ObjectStatus::Own;

@@ -51,7 +51,7 @@ impl HistoryService {
     /// What this hub has given and received.
     pub fn progress(&self) -> Result<HistoryProgress, StoreError> {
         let obstacle = self.obstacle.lock().clone();
-        HistoryProgress::read(self.publisher.log(), obstacle)
+        HistoryProgress::load(self.publisher.log(), obstacle)
     }
 
     /// Approves the release of a group's earlier TLP:AMBER objects, to its present members and from its present date.
@@ -90,7 +90,7 @@ impl HistoryService {
         Ok(())
     }
 
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run_job_loop(self: Arc<Self>) {
         let mut changes = self.publisher.membership().subscribe();
         loop {
             self.publisher.log().urgency.wait_for_urgent_work().await;
@@ -132,7 +132,7 @@ impl HistoryService {
                 job.pass = Pass::default();
             }
 
-            self.wait_for_turn()?;
+            self.catch_up_and_check_ready()?;
             let copies = self.take_next_page(&mut job)?;
             self.send_page(&snapshot, request, &mut job, copies)?;
             job.save(store, request)?;
@@ -143,7 +143,7 @@ impl HistoryService {
 
     /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, and its
     /// catalog reflects its whole log.
-    fn wait_for_turn(&self) -> Result<(), ServiceError> {
+    fn catch_up_and_check_ready(&self) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
         publisher.object_locks().wait_for_current();
         publisher.check_may_publish()?;
@@ -169,7 +169,7 @@ impl HistoryService {
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
     fn take_next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
         let catalog = self.publisher.catalog();
-        let position = self.resolve_resume_cursor(&mut job.pass)?;
+        let position = self.resume_or_restart_pass(&mut job.pass)?;
         let page = catalog.changes_after(position, PAGE_CHANGES).newest_first().next_page()?;
 
         job.pass.position = Some(catalog.encode_cursor(page.next)?);
@@ -183,7 +183,7 @@ impl HistoryService {
     }
 
     /// Where a pass goes on. Without a usable position, it starts again from the newest change.
-    fn resolve_resume_cursor(&self, pass: &mut Pass) -> Result<Cursor, StoreError> {
+    fn resume_or_restart_pass(&self, pass: &mut Pass) -> Result<Cursor, StoreError> {
         let catalog = self.publisher.catalog();
         if let Some(text) = &pass.position
             && let Some(position) = catalog.decode_cursor(text)?
@@ -235,7 +235,7 @@ impl HistoryService {
         let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
 
         let mut selections = Vec::new();
-        for selection in parallel::PUBLISH.map(copies, |copy| selector.select(copy)) {
+        for selection in parallel::PUBLISH.map(copies, |copy| selector.select_if_covered(copy)) {
             selections.extend(selection?);
         }
         Ok(selections)
@@ -258,7 +258,7 @@ impl HistoryService {
         for outcome in publish::execute_plans(&self.publisher, plans, &PublishParameters::default()) {
             match outcome {
                 // The entry has a position in the log, so all of its recipients count as served.
-                ExecutionOutcome::Published(published) if has_index(&published.answer) => {
+                ExecutionOutcome::Published(published) if has_log_position(&published.answer) => {
                     let plan = &published.planned.plan;
                     released.extend(plan.views.iter().flat_map(|view| &view.hubs).map(|hub| (plan.object, *hub)));
                 }
@@ -305,7 +305,7 @@ fn count_outcome(
     }
 }
 
-fn has_index(response: &AppendResponse) -> bool {
+fn has_log_position(response: &AppendResponse) -> bool {
     matches!(
         response,
         AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Repeated { first: Some(_) }

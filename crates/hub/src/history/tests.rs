@@ -149,7 +149,7 @@ async fn later_versions_and_withdrawals_reach_the_new_holder() {
     group.settle();
     assert_eq!([1, 2, 3].map(|number| group.served(number)), [0, 1, 0]);
     for number in 1..=3 {
-        assert_eq!(group.newcomer.withdrawals.cases_of(&id(number)).unwrap().len(), 1, "event {number}");
+        assert_eq!(group.newcomer.withdrawals.list_cases_of_object(&id(number)).unwrap().len(), 1, "event {number}");
     }
 }
 

@@ -80,7 +80,7 @@ impl ImportService {
         let mut imports = Vec::new();
         let prefetch = publisher.store().prefetch_records(identities.iter().map(|identity| identity.uuid));
         for (position, (identity, view)) in identities.into_iter().zip(filtered).enumerate() {
-            match self.decide_import(source, position, identity, view)? {
+            match self.reconcile_and_decide_import(source, position, identity, view)? {
                 ImportDecision::Done(outcome) => {
                     outcomes.insert(position, outcome);
                 }
@@ -141,7 +141,7 @@ impl ImportService {
 
         // Flag content that was erased or withdrawn here and must not return. What the partner itself withdrew is
         // exempt: resending that is its own decision.
-        imported::flag_suppressed_imports(publisher, &mut plans, &|uuid, _| {
+        imported::flag_suppressed_and_schedule_withdrawals(publisher, &mut plans, &|uuid, _| {
             self.withdrawals.is_withdrawn_by_partner(uuid)
         })?;
 
@@ -149,13 +149,13 @@ impl ImportService {
         self.record_owners_and_drop_replaced(&plans, &mut planned_imports)?;
 
         for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
-            outcomes.insert(import.position, self.resolve_import_outcome(import, execution)?);
+            outcomes.insert(import.position, self.finish_import_if_published(import, execution)?);
         }
         Ok(outcomes)
     }
 
     /// Turns the result of publishing an import into its outcome.
-    fn resolve_import_outcome(
+    fn finish_import_if_published(
         &self,
         import: &PendingImport,
         execution: ExecutionOutcome,
@@ -178,7 +178,7 @@ impl ImportService {
     fn is_repeat_of_served_version(&self, object: &TransferredObject) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
         let share = &object.share;
-        let mut served = catalog.own_copies(&share.uuid)?;
+        let mut served = catalog.load_own_copies(&share.uuid)?;
         served.retain(|copy| copy.object.version == share.version && has_own_status(copy));
         if served.is_empty() {
             return Ok(false);
@@ -197,7 +197,7 @@ impl ImportService {
     /// Decides whether an object from a partner consortium must be published here, or is already settled, for
     /// example as a duplicate. `filtered` is what our import policy has left of it, and `position` its place in the
     /// batch. As a side effect, withdraws stored copies that reveal more than the partner now shares.
-    fn decide_import(
+    fn reconcile_and_decide_import(
         &self,
         source: &ImportSource<'_>,
         position: usize,
@@ -218,7 +218,7 @@ impl ImportService {
         // Stop if the import filter rejected it, or if the stored copies of its version settle the outcome.
         let mut foreign = match filtered {
             Ok(foreign) => foreign,
-            Err(rejection) => return Ok(ImportDecision::Done(self.handle_rejection(identity, rejection, &own)?)),
+            Err(rejection) => return Ok(ImportDecision::Done(self.refuse_and_withdraw_if_forbidden(identity, rejection, &own)?)),
         };
         if let Some(outcome) = self.reconcile_stored_copies(identity, &own, &mut foreign)? {
             return Ok(ImportDecision::Done(outcome));
@@ -296,7 +296,7 @@ impl ImportService {
         }
 
         if own.iter().any(|record| record.object.version == version) {
-            let withdrawn = self.publisher.catalog().withdrawn_copies(&uuid, version)?;
+            let withdrawn = self.publisher.catalog().load_withdrawn_copies(&uuid, version)?;
             foreign.withdrawn_copies = withdrawn.len();
             let replaced = withdrawn.iter().filter(|record| record.standing == ObjectStatus::Withdrawn);
             update.standings.extend(replaced.map(|record| (record.object, ObjectStatus::Dropped)));
@@ -342,7 +342,7 @@ impl ImportService {
     }
 
     /// Returns the outcome of a rejected object. If its import is forbidden, the copies that are served are withdrawn.
-    fn handle_rejection(
+    fn refuse_and_withdraw_if_forbidden(
         &self,
         identity: ImportIdentity,
         rejection: ImportRejection,

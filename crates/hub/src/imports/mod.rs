@@ -66,7 +66,7 @@ impl ImportService {
         let inputs = AnnouncementInputs {
             rosters: chain.iter().map(|roster| roster.digest()).collect(),
             recipients: publish::list_possible_recipients(&publisher.membership().snapshot(), &publisher.me()),
-            rules: publisher.release_rule_fingerprints(),
+            rules: publisher.collect_release_rule_fingerprints(),
         };
         let mut announced = self.announced.lock();
         if announced.get(&partner) == Some(&inputs) {
@@ -134,7 +134,7 @@ impl ImportService {
         self.check_log_accepts_entries()?;
 
         let is_from_partner = catalog.load_import_record(uuid)?.is_some_and(|import| import.partner == *partner);
-        if !is_from_partner || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
+        if !is_from_partner || catalog.load_own_copies(uuid)?.iter().all(|record| record.object.version > last) {
             return Ok(false);
         }
         self.withdrawals.withdraw_imported(uuid, last, class, "the partner has withdrawn it")

@@ -12,11 +12,11 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::decrypted::{ErasedValues, OpenedView};
-use super::ingress_policy::{AdmissionDecision, apply_ingress_policy};
+use super::ingress_policy::{AdmissionDecision, evaluate_ingress_policy};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::{ownership, superseded};
-use crate::publish::erasure::redaction::has_value;
+use crate::publish::erasure::redaction::contains_matching_value;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::{sightings, withdrawal};
@@ -71,7 +71,7 @@ impl IngestBatch<'_> {
         // Check the content, then its origin. An import from a partner may have to wait for that partner's member
         // list.
         let decision = decide_content_admission(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
-        let Some(decision) = apply_origin_check(ingest, decision, &object.record, &view)? else {
+        let Some(decision) = hold_if_origin_unproven(ingest, decision, &object.record, &view)? else {
             return Ok(IngestOutcome::Postponed);
         };
 
@@ -79,7 +79,7 @@ impl IngestBatch<'_> {
         let (decision, is_hidden) = apply_stored_state(ingest, decision, &object.record.object)?;
 
         // Each sender has limited room in the review queue. If it is full, the envelope is retried later.
-        if matches!(decision, AdmissionDecision::Hold(..)) && !self.reserve_review_slot(&received.log)? {
+        if matches!(decision, AdmissionDecision::Hold(..)) && !self.try_reserve_review_slot(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
 
@@ -192,7 +192,7 @@ impl IngestBatch<'_> {
 }
 
 /// Holds an otherwise admissible view if its claimed origin does not verify. `None` if that cannot be checked yet.
-fn apply_origin_check(
+fn hold_if_origin_unproven(
     ingest: &IngestService,
     decision: AdmissionDecision,
     record: &ObjectRecord,
@@ -202,7 +202,7 @@ fn apply_origin_check(
         return Ok(Some(decision));
     }
 
-    Ok(match origin::check_claimed_origin(ingest, record, view.share())? {
+    Ok(match origin::verify_origin_and_drop_replaced(ingest, record, view.share())? {
         OriginCheckOutcome::Verified => Some(AdmissionDecision::Admit),
         OriginCheckOutcome::Waits => None,
         OriginCheckOutcome::Failed(fault) => Some(AdmissionDecision::Hold(NotAcceptedReason::Origin, fault)),
@@ -249,7 +249,7 @@ fn decide_content_admission(
     let share = view.share();
     let decision = match find_conflict_with_stored(ingest, record.origin, &record.object, share.object_root)? {
         Some((reason, explanation)) => AdmissionDecision::Hold(reason, explanation.to_owned()),
-        None => apply_ingress_policy(ingest, record.origin, leaf, view),
+        None => evaluate_ingress_policy(ingest, record.origin, leaf, view),
     };
 
     // This overrides a hold, because a held object is stored too.
@@ -289,7 +289,7 @@ pub fn find_conflict_with_stored(
         return Ok(Some((NotAcceptedReason::Fork, "its owner's log has forked, and the object is in only one branch")));
     }
 
-    let versions = ownership::accepted_versions(&ingest.store, &object.uuid)?;
+    let versions = ownership::load_accepted_versions(&ingest.store, &object.uuid)?;
     if versions.iter().any(|record| record.origin != origin) {
         return Ok(Some((NotAcceptedReason::OtherOwner, "another hub owns this uuid")));
     }
@@ -301,10 +301,10 @@ pub fn find_conflict_with_stored(
 
 /// The reason, if the policy in force or an erasure now refuses an object that is held for review.
 pub fn find_refusal_reason(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
-    if has_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
+    if contains_matching_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
         return Some(HAS_ERASED_VALUE.to_owned());
     }
-    match apply_ingress_policy(ingest, origin, leaf, view) {
+    match evaluate_ingress_policy(ingest, origin, leaf, view) {
         AdmissionDecision::Refuse(_, explanation) => Some(explanation),
         AdmissionDecision::Admit | AdmissionDecision::Hold(..) => None,
     }

@@ -43,7 +43,7 @@ impl<'a> IngestBatch<'a> {
     /// Processes one encrypted message (envelope) from another hub, given the result of decrypting it. All that
     /// must be stored for it is collected in `reception` and queued in this batch, which may commit at once. That
     /// happens for most failures too, so that they can be retried.
-    pub(super) fn add_envelope(
+    pub(super) fn ingest_decrypted_envelope(
         &mut self,
         received: ReceivedEnvelope,
         opened: Result<DecryptionOutcome, ReceiveError>,
@@ -60,7 +60,7 @@ impl<'a> IngestBatch<'a> {
 
         // Act on the content, and schedule another attempt if that could not be finished.
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
-        let outcome = opened.and_then(|opened| self.handle_decrypted(&received, opened, &mut reception));
+        let outcome = opened.and_then(|opened| self.dispatch_decryption_outcome(&received, opened, &mut reception));
         self.record_outcome(&received, &outcome, &mut reception)?;
 
         // Other hubs may fetch the envelope from here, unless its content is erased, classified or damaged.
@@ -106,7 +106,7 @@ impl<'a> IngestBatch<'a> {
             self.count_failure_and_delete_damaged(received, error)?;
         }
         if let Some(reason) = retry_reason(outcome) {
-            reception.awaits = Some(inbox::next_retry_entry(self.ingest, &received.log, received.index, reason)?);
+            reception.awaits = Some(inbox::build_next_retry_entry(self.ingest, &received.log, received.index, reason)?);
         }
 
         // If the envelope is being processed again after a repair, its receipt and review case already exist.
@@ -171,7 +171,7 @@ impl<'a> IngestBatch<'a> {
     /// Acts on whatever an encrypted message (envelope) from another hub turned out to contain, and fills
     /// `reception` with what must be stored. An `opening` is the decrypted record of the envelope's log entry;
     /// storing it marks the envelope as handled.
-    fn handle_decrypted(
+    fn dispatch_decryption_outcome(
         &mut self,
         received: &ReceivedEnvelope,
         opened: DecryptionOutcome,
@@ -183,7 +183,7 @@ impl<'a> IngestBatch<'a> {
 
             // Only the differences from an earlier version. A background task rebuilds the whole and submits it.
             DecryptionOutcome::Patch(waiting, _) => {
-                waiting.save_if_absent(self.ingest)?;
+                waiting.save_and_notify_if_absent(self.ingest)?;
                 IngestOutcome::Postponed
             }
 
@@ -231,7 +231,7 @@ impl<'a> IngestBatch<'a> {
             // once.
             DecryptionOutcome::KeptFirst => {
                 let later =
-                    inbox::next_retry_entry(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
+                    inbox::build_next_retry_entry(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
                 reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
                 IngestOutcome::KeptFirst
             }
@@ -266,7 +266,7 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Reserves a place in the review queue for an object of this log, if there is one.
-    pub fn reserve_review_slot(&mut self, log: &LogId) -> Result<bool, StoreError> {
+    pub fn try_reserve_review_slot(&mut self, log: &LogId) -> Result<bool, StoreError> {
         let in_review = match &mut self.in_review {
             Some(counted) => counted,
             none => none.insert(review::count_held_by_log(&self.ingest.review)?),
@@ -298,7 +298,7 @@ impl<'a> IngestBatch<'a> {
         // A version replaces the earlier ones even while it waits for review, so follow up on objects derived from
         // those.
         for version in &held_versions {
-            self.ingest.withdrawals.cascade_successor_to_derived(version)?;
+            self.ingest.withdrawals.queue_dependents_of_superseded(version)?;
         }
 
         // Where a hub has just sent a key, retry its envelopes that could not be decrypted before.
@@ -359,7 +359,7 @@ pub(crate) fn receive_large_envelope(
     received: ReceivedEnvelope,
 ) -> Result<IngestOutcome, ReceiveError> {
     // Postpone first, so that a failure below is not retried at once.
-    let later = inbox::next_retry_entry(ingest, &received.log, received.index, InboxWaitReason::Opening)?;
+    let later = inbox::build_next_retry_entry(ingest, &received.log, received.index, InboxWaitReason::Opening)?;
     ingest.store.queues.put_inbox(&[(received.log, received.index, later)])?;
     receive_envelope(ingest, received)
 }

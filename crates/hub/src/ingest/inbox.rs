@@ -13,7 +13,7 @@ use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
 use super::blocked::is_blocked;
-use super::keys::is_excluded;
+use super::keys::is_outside_audience;
 use super::{
     ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer_until_upgrade,
     receive_envelopes,
@@ -29,7 +29,7 @@ pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 ///
 /// Missing envelopes go into `queue`, and `open_large` is offered each large one. A leaf stays due if it is offered,
 /// or if the queue has it already or has no room for it.
-pub(crate) fn process_inbox(
+pub(crate) fn retry_due_inbox_rows(
     ingest: &IngestService,
     queue: &mut EnvelopeQueue,
     open_large: impl FnMut(ReceivedEnvelope),
@@ -47,7 +47,7 @@ pub(crate) fn process_inbox(
 
     // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
     round.write_postponed(ingest, releases)?;
-    receive_stored(ingest, &round.ready, open_large)?;
+    ingest_stored_envelopes(ingest, &round.ready, open_large)?;
     Ok(has_more)
 }
 
@@ -88,14 +88,14 @@ impl InboxRound {
 
         for ((_, index, row), entry) in rows.iter().zip(load_entries(ingest, log, &indexes)) {
             let leaf = LeafPosition { log: *log, index: *index };
-            match inspect_or_log_error(ingest, leaf, entry) {
+            match triage_entry_or_log_error(ingest, leaf, entry) {
                 InboxItemState::DealtWith => {}
                 InboxItemState::Stored => self.ready.push((*log, *index)),
                 InboxItemState::AwaitsKey => self.postpone_row(ingest, leaf, row, InboxWaitReason::Key),
                 InboxItemState::Damaged => self.postpone_row(ingest, leaf, row, InboxWaitReason::Opening),
                 InboxItemState::Missing(header) => {
                     // If the queue takes no more of this log, the remaining rows stay due.
-                    if !queue_download(ingest, queue, leaf, &header) {
+                    if !try_queue_download(ingest, queue, leaf, &header) {
                         break;
                     }
 
@@ -111,7 +111,7 @@ impl InboxRound {
         // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
         let is_woken = row.awaits == InboxWaitReason::Envelope && row.next_try == UnixSeconds(0);
         let attempts = if is_woken { 0 } else { row.attempts };
-        self.postponed.push((leaf.log, leaf.index, entry_with_backoff(ingest, attempts, awaits)));
+        self.postponed.push((leaf.log, leaf.index, build_entry_with_backoff(ingest, attempts, awaits)));
     }
 
     /// Stores the postponed rows. `releases` is the ingest lock's count from before they were read.
@@ -130,7 +130,7 @@ impl InboxRound {
 }
 
 /// Like [`classify_or_discard_entry`], but an unreadable row counts as damaged, so that it does not block the others.
-fn inspect_or_log_error(ingest: &IngestService, leaf: LeafPosition, entry: Option<Entry>) -> InboxItemState {
+fn triage_entry_or_log_error(ingest: &IngestService, leaf: LeafPosition, entry: Option<Entry>) -> InboxItemState {
     let LeafPosition { log, index } = leaf;
     let Some(entry) = entry else { return InboxItemState::Damaged };
     classify_or_discard_entry(ingest, &log, index, entry).unwrap_or_else(|error| {
@@ -140,7 +140,7 @@ fn inspect_or_log_error(ingest: &IngestService, leaf: LeafPosition, entry: Optio
 }
 
 /// Asks for a missing envelope, and returns whether the queue has taken it.
-fn queue_download(
+fn try_queue_download(
     ingest: &IngestService,
     queue: &mut EnvelopeQueue,
     leaf: LeafPosition,
@@ -166,7 +166,7 @@ pub(crate) fn build_fetch_request(
 }
 
 /// Makes every row that waits for an envelope due, because a new peer may have it.
-pub(crate) fn retry_missing_envelopes(ingest: &IngestService) -> Result<(), StoreError> {
+pub(crate) fn mark_missing_envelopes_due(ingest: &IngestService) -> Result<(), StoreError> {
     // Without the lock, the row of a leaf that is just being finished could be written back.
     let _intake = ingest.ingest_lock.lock();
     let logs = ingest.store.logs.logs()?;
@@ -188,7 +188,7 @@ pub fn load_entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) 
 /// Decrypts and processes encrypted payloads (envelopes) that are already on disk, for example because they arrived
 /// before their key. `leaves` names their log entries. Small ones are handled here in batches, and large ones are
 /// handed to `open_large`. One that cannot be loaded is logged and skipped.
-fn receive_stored(
+fn ingest_stored_envelopes(
     ingest: &IngestService,
     leaves: &[(LogId, LeafIndex)],
     mut open_large: impl FnMut(ReceivedEnvelope),
@@ -265,12 +265,12 @@ fn classify_or_discard_entry(
         return Ok(InboxItemState::DealtWith);
     };
 
-    classify_envelope_state(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
+    classify_or_discard_envelope(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
 }
 
 /// Finds the next step for an envelope, the encrypted payload of a log entry: download it, wait for its key, or
 /// open it. If this hub must not have it, its row is deleted from the inbox of unfinished work.
-fn classify_envelope_state(
+fn classify_or_discard_envelope(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
@@ -291,7 +291,7 @@ fn classify_envelope_state(
     }
 
     // Not worth reading the envelope before its key is here.
-    if is_key_pending(ingest, log, index, &header)? {
+    if reopen_grant_and_check_pending(ingest, log, index, &header)? {
         return Ok(InboxItemState::AwaitsKey);
     }
 
@@ -302,7 +302,7 @@ fn classify_envelope_state(
 
 /// Has the store reopen the grant of an envelope's audience key. Returns whether this hub lacks that key, and may
 /// still get it.
-fn is_key_pending(
+fn reopen_grant_and_check_pending(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
@@ -311,7 +311,7 @@ fn is_key_pending(
     let Addressing::Audience { audience } = header.terms().addressing else { return Ok(false) };
     ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
     let has_key = ingest.store.keys.audience_key(log, &audience)?.is_some();
-    Ok(!has_key && !is_excluded(ingest, log, &audience)?)
+    Ok(!has_key && !is_outside_audience(ingest, log, &audience)?)
 }
 
 fn discard_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<InboxItemState, StoreError> {
@@ -319,17 +319,17 @@ fn discard_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<
     Ok(InboxItemState::DealtWith)
 }
 
-pub(super) fn next_retry_entry(
+pub(super) fn build_next_retry_entry(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
     awaits: InboxWaitReason,
 ) -> Result<InboxEntry, StoreError> {
     let attempts = ingest.store.queues.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
-    Ok(entry_with_backoff(ingest, attempts, awaits))
+    Ok(build_entry_with_backoff(ingest, attempts, awaits))
 }
 
-fn entry_with_backoff(ingest: &IngestService, attempts: u32, awaits: InboxWaitReason) -> InboxEntry {
+fn build_entry_with_backoff(ingest: &IngestService, attempts: u32, awaits: InboxWaitReason) -> InboxEntry {
     let attempts = attempts.saturating_add(1);
     let pause = 1u64.checked_shl(attempts).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
     InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.now().0.saturating_add(pause)) }

@@ -28,7 +28,7 @@ pub(super) enum AdmissionDecision {
 /// Asks this hub's policy for incoming data whether to admit an object, hold it for review or refuse it. `view` is
 /// the content that the hub `origin` sent, and `leaf` the entry for it in that hub's log. This gathers the facts
 /// that rules can test: who sent it, when, and by which route.
-pub(super) fn apply_ingress_policy(
+pub(super) fn evaluate_ingress_policy(
     ingest: &IngestService,
     origin: HubId,
     leaf: &Leaf,
@@ -64,13 +64,13 @@ pub(super) fn apply_ingress_policy(
         ..DecisionContext::new(ingest.log.now(), this_hub.country).with_direct_delivery(is_direct)
     };
 
-    decide_marking_classes(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
+    decide_strictest_admission(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
 }
 
 /// Asks policy about all parts (units) of an object received from the hub `principal`, once for each class of
 /// equally marked parts. The strictest answer wins: refuse, then hold for review, then admit. One refused part
 /// refuses the whole object, since parts cannot be removed from it.
-fn decide_marking_classes(
+fn decide_strictest_admission(
     schema: &dyn Schema,
     engine: &Engine,
     units: &Units,

@@ -15,11 +15,11 @@ use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
 use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
-use super::keys::{AudienceKeys, active_hub_ids, find_own_key, find_stanza_roster, is_excluded};
+use super::keys::{AudienceKeys, active_hub_ids, find_own_key, find_stanza_roster, is_outside_audience};
 use super::payload::{parse_contact_card, verify_payload_or_defer_patch};
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
-use crate::publish::erasure::redaction::{RedactedView, has_value};
+use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
 use crate::withdrawal;
 
 /// Decrypts and verifies an envelope. A fetched body must match its header even if it is not decrypted, because it
@@ -43,7 +43,7 @@ pub(super) fn find_earlier_outcome(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
 ) -> Result<Option<DecryptionOutcome>, ReceiveError> {
-    if is_erased(ingest, received)? {
+    if is_erased_or_withdrawn(ingest, received)? {
         return Ok(Some(DecryptionOutcome::Erased));
     }
 
@@ -112,7 +112,7 @@ fn remove_erased_values(
     // Only other hubs' objects need this. Our own are erased by a withdrawal, which a restored hub finds in its
     // log.
     let is_foreign = opened.object.as_ref().is_ok_and(|object| object.record.origin != ingest.me);
-    if !is_foreign || !has_value(formats, &opened.view, &erased_values) {
+    if !is_foreign || !contains_matching_value(formats, &opened.view, &erased_values) {
         return Ok(DecryptionOutcome::View(opened));
     }
 
@@ -128,7 +128,7 @@ fn remove_erased_values(
     // Store a redacted copy instead. If none can be made, admission decides what happens to the object.
     opened.erased = match (RedactedView::new(formats, &opened.view, &payload, &erased_values), &mut opened.object) {
         (Some(redacted), Ok(object)) => {
-            *object = redacted.to_object(&ingest.catalog, &object.record)?;
+            *object = redacted.write_replacement_object(&ingest.catalog, &object.record)?;
             ErasedValues::Removed
         }
         _ => ErasedValues::Inseparable,
@@ -162,7 +162,7 @@ fn decrypt_for_audience(
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
     let Some(key) = keys.get(&received.log, audience)? else {
-        if is_excluded(ingest, &received.log, audience)? {
+        if is_outside_audience(ingest, &received.log, audience)? {
             return Ok(DecryptionOutcome::NotForUs);
         }
         return Ok(DecryptionOutcome::AwaitsKey);
@@ -173,7 +173,7 @@ fn decrypt_for_audience(
     verify_payload_or_defer_patch(ingest, received, opened, key.object_key(&received.header).ok(), tee)
 }
 
-pub(super) fn is_erased(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, StoreError> {
+pub(super) fn is_erased_or_withdrawn(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, StoreError> {
     let is_erased = ingest.store.envelopes.is_erased(&received.digest())?;
     // Also check for a withdrawal: after a mass withdrawal, envelopes are not erased until a person confirms it.
     Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)

@@ -25,7 +25,7 @@ pub(super) enum OriginCheckOutcome {
 }
 
 /// Verifies the origin that another hub claims for a view, if any, and drops the withdrawn copies that it replaces.
-pub(super) fn check_claimed_origin(
+pub(super) fn verify_origin_and_drop_replaced(
     ingest: &IngestService,
     record: &ObjectRecord,
     share: &PublishShare,
@@ -41,11 +41,11 @@ pub(super) fn check_claimed_origin(
         Err(fault) => fault,
     };
 
-    wait_or_fail(ingest, record, fault)
+    decide_retry_or_failure(ingest, record, fault)
 }
 
 /// Decides whether an unverified origin is tried again. A missing roster may still arrive; any other fault is final.
-fn wait_or_fail(
+fn decide_retry_or_failure(
     ingest: &IngestService,
     record: &ObjectRecord,
     fault: OriginVerificationError,

@@ -39,7 +39,7 @@ impl OpenedPatch {
                 continue;
             }
 
-            let Some(payload) = ingest.catalog.payload_if_readable(&record.object)? else { continue };
+            let Some(payload) = ingest.catalog.load_payload_if_readable(&record.object)? else { continue };
             if let Some(whole) = self.patch.expand(&Zeroizing::new(payload)) {
                 return Ok(Some(whole));
             }

@@ -36,7 +36,7 @@ pub(super) fn verify_payload_or_defer_patch(
     // Parse the sender's publication record, which has the hash that the content must match.
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
-        Err(error) => return Ok(share_error_outcome(error, opening)),
+        Err(error) => return Ok(classify_share_error(error, opening)),
     };
 
     // The first bytes tell a patch or a compressed view from a plain one.
@@ -60,7 +60,7 @@ pub(super) fn verify_payload_or_defer_patch(
 }
 
 /// A publication record from a later software version is unreadable for now. Any other fault makes it invalid.
-fn share_error_outcome(error: PublishShareError, opening: Opening) -> DecryptionOutcome {
+fn classify_share_error(error: PublishShareError, opening: Opening) -> DecryptionOutcome {
     match error {
         PublishShareError::Codec(error) if error.is_unknown_content() => unreadable_outcome("record", opening),
         PublishShareError::Kind(_) => unreadable_outcome("record", opening),
@@ -83,7 +83,7 @@ fn decompress_and_verify(
 
     let source = match compressed::decompress(payload.into_vec()?.as_slice()) {
         Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
-        Err(error) => return Ok(view_error_outcome(error, opening)),
+        Err(error) => return Ok(classify_view_error(error, opening)),
     };
     verify_and_spool(ingest, received, share, opening, source, tee)
 }
@@ -122,7 +122,7 @@ fn verify_and_spool(
     // Bad content is an outcome to record, whereas a failure to read or decrypt is an error.
     let (view, digest) = match verification {
         Ok(verified) => verified,
-        Err(ReadError::View(error)) => return Ok(view_error_outcome(error, opening)),
+        Err(ReadError::View(error)) => return Ok(classify_view_error(error, opening)),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     };
 
@@ -192,7 +192,7 @@ const fn object_ref(received: &ReceivedEnvelope, share: &PublishShare) -> Object
 }
 
 /// Content that a later software version may understand is unreadable. Any other fault makes the view invalid.
-fn view_error_outcome(error: ViewError, opening: Opening) -> DecryptionOutcome {
+fn classify_view_error(error: ViewError, opening: Opening) -> DecryptionOutcome {
     match error {
         ViewError::Codec(error) if error.is_unknown_content() => unreadable_outcome("view", opening),
         error => invalid_outcome(&error, opening),

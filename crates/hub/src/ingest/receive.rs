@@ -156,7 +156,7 @@ impl<'a> DecryptedSlice<'a> {
                 Some(outcome) if is_stale => prefer_earlier_outcome(ingest, &received, outcome),
                 Some(outcome) => outcome,
             };
-            results.push(batch.add_envelope(received, outcome));
+            results.push(batch.ingest_decrypted_envelope(received, outcome));
         }
         results
     }

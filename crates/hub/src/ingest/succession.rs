@@ -43,15 +43,15 @@ impl IngestBatch<'_> {
         outcome: &Result<IngestOutcome, ReceiveError>,
     ) -> Result<(), ReceiveError> {
         if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
-            let object = self.prepare_successor(received, share)?;
-            DeliveredSuccessor { object, marking: share.marking.clone() }.journal_if_needed(&self.ingest.store)?;
+            let object = self.commit_predecessors_and_build_ref(received, share)?;
+            DeliveredSuccessor { object, marking: share.marking.clone() }.store_if_newer_version(&self.ingest.store)?;
         }
 
         match outcome {
             Ok(IngestOutcome::Held) => {
                 // Derived objects are examined once the batch has stored it.
-                let successor = self.prepare_successor(received, share)?;
-                self.ingest.withdrawals.record_successor(&successor, &share.marking)?;
+                let successor = self.commit_predecessors_and_build_ref(received, share)?;
+                self.ingest.withdrawals.record_successor_and_hide_predecessors(&successor, &share.marking)?;
             }
             Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull) => self.hide_predecessors(received, share)?,
             _ => {}
@@ -70,11 +70,11 @@ impl IngestBatch<'_> {
     }
 
     fn hide_predecessors(&mut self, received: &ReceivedEnvelope, share: &PublishShare) -> Result<(), StoreError> {
-        let successor = self.prepare_successor(received, share)?;
-        self.ingest.withdrawals.hide_predecessors(&successor, &share.marking)
+        let successor = self.commit_predecessors_and_build_ref(received, share)?;
+        self.ingest.withdrawals.hide_predecessors_and_queue_dependents(&successor, &share.marking)
     }
 
-    fn prepare_successor(
+    fn commit_predecessors_and_build_ref(
         &mut self,
         received: &ReceivedEnvelope,
         share: &PublishShare,

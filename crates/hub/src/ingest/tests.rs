@@ -173,13 +173,13 @@ async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
     let pause_after_asking = || {
         let mut queue = EnvelopeQueue::default();
         queue.apply(QueueInput::PeerUp(origin));
-        process_inbox(ingest, &mut queue, drop).unwrap();
+        retry_due_inbox_rows(ingest, &mut queue, drop).unwrap();
         assert_eq!(queue.len(), 1);
         ingest.store.queues.inbox_entry(&log, index).unwrap().unwrap().next_try.0 - ingest.log.now().0
     };
 
     assert_eq!(pause_after_asking(), 32);
-    retry_missing_envelopes(ingest).unwrap();
+    mark_missing_envelopes_due(ingest).unwrap();
     assert_eq!(pause_after_asking(), 2);
     alone.pass(2);
     assert_eq!(pause_after_asking(), 4);

@@ -17,7 +17,7 @@ use cresset_tasks::block_in_place;
 use tokio::task::yield_now;
 
 use super::IngestService;
-use super::keys::is_excluded;
+use super::keys::is_outside_audience;
 
 /// Cursor that is set once [`requeue_legacy_refusals_once`] has finished.
 const REVISITED: &str = "receive/refusals-revisited";
@@ -141,7 +141,7 @@ fn queue_if_unopened(ingest: &IngestService, log: &LogId, index: LeafIndex, entr
 
     if let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log)
         && let Addressing::Audience { audience } | Addressing::Grant { audience, .. } = &header.terms().addressing
-        && is_excluded(ingest, log, audience)?
+        && is_outside_audience(ingest, log, audience)?
     {
         return Ok(());
     }

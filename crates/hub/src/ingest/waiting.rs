@@ -70,7 +70,7 @@ impl WaitingPatch {
     }
 
     /// Stores the row, unless an earlier pass of the inbox has done so.
-    pub(super) fn save_if_absent(&self, ingest: &IngestService) -> Result<(), StoreError> {
+    pub(super) fn save_and_notify_if_absent(&self, ingest: &IngestService) -> Result<(), StoreError> {
         if ingest.store.cursors.cursor(&self.row_name())?.is_none() {
             self.save(&ingest.store)?;
             ingest.patch_arrived.notify_one();

@@ -22,7 +22,7 @@ const LOOK_PERIOD: Duration = Duration::from_millis(500);
 ///
 /// A hub restored from old files may have started a newer log since. The manifest is the record that identifies a
 /// log and its keys. It is also the log's first entry (leaf), so peers have a copy.
-pub async fn discover_from_peers(
+pub async fn discover_and_store_manifest(
     data_dir: &DataDir,
     membership: &Membership,
     network: &NetworkHandle,
@@ -30,7 +30,7 @@ pub async fn discover_from_peers(
 ) -> Result<(), DataDirError> {
     loop {
         for peer in network.peers() {
-            let Some(log) = fetch_listed_log(membership, network, peer.hub, clock).await else { continue };
+            let Some(log) = sync_rosters_and_find_log(membership, network, peer.hub, clock).await else { continue };
 
             // The manifest on this disk may be the right one already. Only note that the log has begun, so that the
             // hub does not start it afresh.
@@ -62,7 +62,7 @@ pub async fn wait_until_superseded(lifecycle: &LifecycleService) {
 }
 
 /// Fetches missing rosters from a peer, and returns the log that the newest one lists for this hub.
-pub(crate) async fn fetch_listed_log(
+pub(crate) async fn sync_rosters_and_find_log(
     membership: &Membership,
     network: &NetworkHandle,
     peer: HubId,

@@ -80,10 +80,10 @@ fn destroy_received_and_close_log(
 ) -> Result<(), LeavingError> {
     // Wait for a running ingest batch to be stored; no new one starts.
     drop(lifecycle.sync.ingest.ingest_lock.lock());
-    let destruction = destroy_received_data(lifecycle, leaving)?;
+    let destruction = destroy_received_data_and_keys(lifecycle, leaving)?;
 
     if find_signed_close_leaf(lifecycle)?.is_some() {
-        return Ok(drop_statements(lifecycle)?);
+        return Ok(discard_queued_statements(lifecycle)?);
     }
 
     // Until the start-up check passes, nothing is signed, and this disk may lack the end of the log.
@@ -113,7 +113,7 @@ fn log_queued_statements(lifecycle: &Arc<LifecycleService>) -> Result<(), Leavin
 }
 
 /// Destroys the data received from other hubs, and then the keys.
-fn destroy_received_data(
+fn destroy_received_data_and_keys(
     lifecycle: &LifecycleService,
     leaving: &LeaveDecision,
 ) -> Result<DestructionStatus, LeavingError> {
@@ -175,7 +175,7 @@ fn collect_hold_grounds(
     leaving: &LeaveDecision,
 ) -> Result<BTreeMap<ObjectUuid, String>, LeavingError> {
     let mut grounds = BTreeMap::new();
-    for hold in lifecycle.sync.withdrawals.legal_holds()? {
+    for hold in lifecycle.sync.withdrawals.list_legal_holds()? {
         grounds.insert(hold.uuid, hold.ground);
     }
     for hold in &leaving.holds {
@@ -197,7 +197,7 @@ fn build_disposition(target: LeafRef, hold: Option<&String>, at: UnixSeconds) ->
 }
 
 /// Discards the statements made after restoring a backup from before the CLOSE. The log already records the destruction.
-fn drop_statements(lifecycle: &LifecycleService) -> Result<(), StoreError> {
+fn discard_queued_statements(lifecycle: &LifecycleService) -> Result<(), StoreError> {
     loop {
         let queued = lifecycle.store.queues.statements(STATEMENTS_PER_READ)?;
         if queued.is_empty() {

@@ -31,14 +31,14 @@ const ENTRIES_PER_READ: u64 = 256;
 /// Stores where a recovery of the log begins, unless an unfinished attempt began earlier. Otherwise a retry or a
 /// restart would never look for the envelopes of the leaves that the first attempt fetched.
 pub(super) fn mark_recovery_start(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
-    if recovery_start(lifecycle)?.is_some_and(|start| start <= log_size.0) {
+    if load_recovery_start(lifecycle)?.is_some_and(|start| start <= log_size.0) {
         return Ok(());
     }
     lifecycle.store.cursors.set_cursor(&recovery_start_key(lifecycle), &log_size.0.to_be_bytes())
 }
 
 /// The first leaf of a recovery whose envelopes are not scheduled yet.
-pub(super) fn recovery_start(lifecycle: &LifecycleService) -> Result<Option<u64>, StoreError> {
+pub(super) fn load_recovery_start(lifecycle: &LifecycleService) -> Result<Option<u64>, StoreError> {
     lifecycle.store.cursors.number(&recovery_start_key(lifecycle))
 }
 
@@ -48,7 +48,7 @@ fn recovery_start_key(lifecycle: &LifecycleService) -> String {
 
 /// Schedules the envelopes of all leaves from the start of the recovery up to `log_size`.
 pub(super) fn schedule_fetch(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
-    let start = recovery_start(lifecycle)?.unwrap_or(0);
+    let start = load_recovery_start(lifecycle)?.unwrap_or(0);
     add_pending_leaves(&lifecycle.store, start..log_size.0)?;
     lifecycle.store.cursors.remove_cursor(&recovery_start_key(lifecycle))?;
 

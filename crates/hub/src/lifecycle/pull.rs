@@ -63,7 +63,7 @@ pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
 
 /// Whether the log must be pulled back before anything is signed.
 pub fn is_recovery_needed(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
-    let was_interrupted = own_envelopes::recovery_start(lifecycle)?.is_some();
+    let was_interrupted = own_envelopes::load_recovery_start(lifecycle)?.is_some();
     Ok(was_interrupted || is_whole_log_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn rebuild_first_pages(lifecycle: &LifecycleService) {
 /// Rebuilds whatever is queued, for as long as the node runs.
 pub(crate) async fn run_rebuild_loop(lifecycle: Arc<LifecycleService>) {
     loop {
-        match cresset_tasks::block_in_place(|| rebuild_next_page(&lifecycle)) {
+        match cresset_tasks::block_in_place(|| rebuild_page_or_reapply_withdrawals(&lifecycle)) {
             Ok(Progress::More) => tokio::task::yield_now().await,
             Ok(Progress::AwaitsLog) => tokio::time::sleep(LOG_PAUSE).await,
             Ok(Progress::Done) => lifecycle.log.state.rebuild_queued.notified().await,
@@ -50,7 +50,7 @@ pub(crate) fn rebuild_all(lifecycle: &LifecycleService) -> Result<(), StoreError
     rebuild_pages(lifecycle, usize::MAX)?;
 
     // Whatever this leaves is done by `run_rebuild_loop`, also after the next start.
-    if let Err(error) = rebuild_next_page(lifecycle) {
+    if let Err(error) = rebuild_page_or_reapply_withdrawals(lifecycle) {
         tracing::warn!(%error, "withdrawals cannot be applied to recovered publishes yet");
     }
     Ok(())
@@ -61,14 +61,14 @@ pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreErr
     Ok(own_envelopes::last_search_result(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
 }
 
-fn rebuild_next_page(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
+fn rebuild_page_or_reapply_withdrawals(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
     if rebuild_pages(lifecycle, 1)? {
         return Ok(Progress::More);
     }
 
     let _turn = lifecycle.log.state.rebuilding.lock();
     let sync = &lifecycle.sync;
-    let is_done = sync.withdrawals.apply_to_rebuilt_copies(&sync.ingest.ingest_lock)?;
+    let is_done = sync.withdrawals.reapply_withdrawals_to_rebuilt_copies(&sync.ingest.ingest_lock)?;
     Ok(if is_done { Progress::Done } else { Progress::AwaitsLog })
 }
 
@@ -77,9 +77,9 @@ fn rebuild_pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, Sto
     rebuild_queue::enqueue_own_logs_once(&lifecycle.log)?;
 
     for _ in 0..limit {
-        let has_page = rebuild_queue::process_next_page(&lifecycle.log, |log, range| {
+        let has_page = rebuild_queue::rebuild_and_dequeue_page(&lifecycle.log, |log, range| {
             let leaves = PublishLeaf::find_in_range(&lifecycle.publisher, log, range)?;
-            leaves.iter().try_for_each(|leaf| rebuild_leaf(lifecycle, leaf))
+            leaves.iter().try_for_each(|leaf| rebuild_rows_of_leaf(lifecycle, leaf))
         })?;
         if !has_page {
             return Ok(false);
@@ -88,7 +88,7 @@ fn rebuild_pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, Sto
     Ok(true)
 }
 
-fn rebuild_leaf(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Result<(), StoreError> {
+fn rebuild_rows_of_leaf(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Result<(), StoreError> {
     let publisher = &lifecycle.publisher;
     if leaf.is_intact(publisher)? {
         return Ok(());

@@ -194,7 +194,7 @@ async fn recover_openings(
     erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
     erasures::apply_new_erasures(&lifecycle.log)?;
 
-    count_openings(lifecycle, &mut report)?;
+    tally_held_and_missing_openings(lifecycle, &mut report)?;
     Ok(report)
 }
 
@@ -328,7 +328,7 @@ fn matches_logged_leaf(lifecycle: &LifecycleService, logged: &Leaf, leaf: &Backe
 }
 
 /// Counts the recovered commitment openings and lists the missing ones.
-fn count_openings(lifecycle: &LifecycleService, report: &mut RecoveredOpenings) -> Result<(), StoreError> {
+fn tally_held_and_missing_openings(lifecycle: &LifecycleService, report: &mut RecoveredOpenings) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {
             return Ok(());

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::LifecycleService;
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
-use crate::lifecycle::renewal::connection_keys::authentication_key_name;
+use crate::lifecycle::renewal::connection_keys::find_authentication_key_name;
 use crate::log::log_keys;
 use crate::log::status::LogStatus;
 use crate::state::data_dir::{DataDir, DataDirError};
@@ -104,7 +104,7 @@ fn sign_succession_request(
 ) -> Result<SuccessionRequest, SuccessionError> {
     // The listed authentication key shows who asks, and the new log keys prove their possession.
     let message = SuccessionRequest::signing_bytes(manifest.bytes());
-    let authentication = cresset_tasks::block_in_place(|| authentication_key_name(lifecycle, keys))?;
+    let authentication = cresset_tasks::block_in_place(|| find_authentication_key_name(lifecycle, keys))?;
     let request = cresset_tasks::block_in_place(|| -> Result<SuccessionRequest, KeyStoreError> {
         Ok(SuccessionRequest {
             manifest: manifest.bytes().to_vec(),

@@ -112,7 +112,7 @@ impl AudienceKeyManager {
 
         // Otherwise generate one, within the hourly limit.
         state.count_grant_against_limit(maker.time)?;
-        let serial = state.take_serial(store, maker)?;
+        let serial = state.allocate_grant_serial(store, maker)?;
         let key = AudienceKey::generate(maker.consortium, maker.log, serial)?;
         let until = UnixSeconds(maker.time.0 + AUDIENCE_LIFE_S);
 
@@ -166,7 +166,7 @@ impl AudienceKeyState {
     }
 
     /// Returns the next serial number for a key grant. Serials always increase, even across restarts and restores.
-    fn take_serial(&mut self, store: &Store, maker: &LeafMaker<'_>) -> Result<GrantSerial, AudienceError> {
+    fn allocate_grant_serial(&mut self, store: &Store, maker: &LeafMaker<'_>) -> Result<GrantSerial, AudienceError> {
         let highest = store.highest_grant_serial(maker.log)?.0;
         let next = highest.max(self.last_serial) + 1;
         self.last_serial = next;

@@ -32,7 +32,7 @@ pub fn apply_new_erasures(local: &LocalLog) -> Result<(), StoreError> {
 
         at += entries.len() as u64;
         for entry in entries {
-            apply_entry(local, &entry)?;
+            reapply_logged_erasure(local, &entry)?;
         }
     }
     write_progress_mark(local, DONE, at)
@@ -49,7 +49,7 @@ pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), Sto
 }
 
 /// Deletes again what a WITHDRAW or ERASE in the local log refers to. Other entries are ignored.
-fn apply_entry(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
+fn reapply_logged_erasure(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     match entry.leaf.kind {
         // The owner's own copy stays until an ERASE names it.
         LeafKind::Withdraw => erase_target(local, entry, None),
@@ -78,7 +78,7 @@ fn erase_target(local: &LocalLog, entry: &Entry, extent: Option<ErasedExtent>) -
     if let Some(extent) = extent {
         erase_objects(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
-            opening_journal::erase(local, &leaf.hash())?;
+            opening_journal::remove_opening_of_leaf(local, &leaf.hash())?;
             local.store.logs.erase_opening(&local.id, target)?;
         }
     }
@@ -88,7 +88,7 @@ fn erase_target(local: &LocalLog, entry: &Entry, extent: Option<ErasedExtent>) -
 }
 
 /// The version that the PUBLISH or RELEASE at a leaf is about, if its commitment opening is here.
-pub(crate) fn version_at(
+pub(crate) fn find_version_at_leaf(
     store: &Store,
     log: &LogId,
     index: LeafIndex,
@@ -102,12 +102,12 @@ pub(crate) fn version_at(
 
 /// Erases every copy of the version that a leaf names.
 fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
-    let Some((uuid, version)) = version_at(&local.store, &local.id, target)? else { return Ok(()) };
+    let Some((uuid, version)) = find_version_at_leaf(&local.store, &local.id, target)? else { return Ok(()) };
     for record in local.store.catalog.object_records(&uuid)? {
         if record.object.log == local.id
             && record.object.version == version
             && record.data_key.is_some()
-            && !is_later_release(local, &record, target)?
+            && !may_be_later_release(local, &record, target)?
         {
             local.store.objects.erase_object(&record.object)?;
         }
@@ -116,7 +116,7 @@ fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> 
 }
 
 /// Whether a copy may have been published again after `target`, as an imported version can be. Such a copy is erased separately.
-fn is_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafIndex) -> Result<bool, StoreError> {
+fn may_be_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafIndex) -> Result<bool, StoreError> {
     if record.object.index <= target {
         return Ok(false);
     }

@@ -43,7 +43,7 @@ impl Diagnostic for ReleaseHaltReason {
 
 impl LocalLog {
     /// Whether content may leave this hub now.
-    pub fn may_release(&self) -> Result<(), ReleaseHaltReason> {
+    pub fn check_release_allowed(&self) -> Result<(), ReleaseHaltReason> {
         let snapshot = self.membership.snapshot();
         if let Some(order) = &snapshot.stopped {
             return Err(ReleaseHaltReason::Stopped(order.to_string()));
@@ -61,7 +61,7 @@ impl LocalLog {
 
     /// Whether a release may be logged now. A temporary suspension allows logging, and only delays delivery.
     pub(crate) fn check_may_log_release(&self) -> Result<(), ReleaseHaltReason> {
-        match self.may_release() {
+        match self.check_release_allowed() {
             Err(ReleaseHaltReason::SuspendedTemporarily(_)) => Ok(()),
             decision => decision,
         }
@@ -69,6 +69,6 @@ impl LocalLog {
 
     /// Whether releases that are logged already may be delivered now. A leaving hub still hands over the end of its log.
     pub(crate) fn may_deliver(&self) -> bool {
-        matches!(self.may_release(), Ok(()) | Err(ReleaseHaltReason::Leaving))
+        matches!(self.check_release_allowed(), Ok(()) | Err(ReleaseHaltReason::Leaving))
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn add_openings(local: &LocalLog, mut openings: Vec<JournaledOpening>
         *number = free;
     }
 
-    write_row(local, &number.to_string(), &openings)?;
+    write_or_delete_row(local, &number.to_string(), &openings)?;
     Ok(true)
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot
     }
 
     let logs = &local.store.logs;
-    let acknowledged = acknowledged_from(local, slot)?..covered.0;
+    let acknowledged = find_start_of_acknowledged_backups(local, slot)?..covered.0;
     let now = local.now();
 
     remove_if(local, |journaled| {
@@ -120,12 +120,12 @@ pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot
 }
 
 /// Drops the opening of an erased leaf.
-pub(super) fn erase(local: &LocalLog, leaf: &NodeHash) -> Result<(), StoreError> {
+pub(super) fn remove_opening_of_leaf(local: &LocalLog, leaf: &NodeHash) -> Result<(), StoreError> {
     remove_if(local, |kept| Ok(kept.leaf == *leaf))
 }
 
 /// The index after which one hub has acknowledged every backup before `slot`.
-fn acknowledged_from(local: &LocalLog, slot: LeafIndex) -> Result<u64, StoreError> {
+fn find_start_of_acknowledged_backups(local: &LocalLog, slot: LeafIndex) -> Result<u64, StoreError> {
     let mut lowest = slot.0;
     for keeper in opening_backup::backup_hubs_for_log(local, &local.id) {
         let deliveries = local.store.queues.deliveries_to(&keeper, DELIVERIES_MAX)?;
@@ -161,7 +161,7 @@ fn remove_if(
             }
         }
         if rest.len() < count {
-            write_row(local, &name, &rest)?;
+            write_or_delete_row(local, &name, &rest)?;
         }
     }
     Ok(())
@@ -172,7 +172,7 @@ fn read_row(local: &LocalLog, name: &str) -> Result<Vec<JournaledOpening>, Store
     minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "journaled openings" })
 }
 
-fn write_row(local: &LocalLog, name: &str, openings: &[JournaledOpening]) -> Result<(), StoreError> {
+fn write_or_delete_row(local: &LocalLog, name: &str, openings: &[JournaledOpening]) -> Result<(), StoreError> {
     let row = (!openings.is_empty()).then(|| codec::encode(&openings));
     local.store.cursors.change_cursors([(format!("{ROWS}{name}"), row)])
 }

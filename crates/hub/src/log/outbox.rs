@@ -35,7 +35,7 @@ impl OutboxIndex {
     /// Lists the objects that wait in the outbox because `hub` has not acknowledged them. The outbox holds other
     /// messages too, so this index remembers how far it has read and which entries carry an object. Later calls
     /// then skip the rest.
-    pub(crate) fn list_object_deliveries(
+    pub(crate) fn refresh_and_list_object_deliveries(
         &mut self,
         local: &LocalLog,
         hub: &HubId,
@@ -98,7 +98,7 @@ pub(crate) fn complete_delivery(local: &LocalLog, number: QueueNumber, delivery:
 }
 
 /// The header of a direct view. `None` if a release up to 0.4.0 delivered it, or a restore lost it.
-pub(crate) fn delivered_header(local: &LocalLog, digest: &HeaderDigest) -> Result<Option<Vec<u8>>, StoreError> {
+pub(crate) fn load_delivered_header(local: &LocalLog, digest: &HeaderDigest) -> Result<Option<Vec<u8>>, StoreError> {
     local.store.cursors.cursor(&format!("{DELIVERED}{digest}"))
 }
 

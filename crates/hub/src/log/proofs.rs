@@ -56,7 +56,7 @@ impl<'a> CoveringCheckpoints<'a> {
 
     /// Appends the transfer records of one file to the local log, and waits until they are signed. They may be logged despite an
     /// error.
-    pub fn append_transfer_records(
+    pub fn append_and_prove_transfer_records(
         &mut self,
         records: &[EncodedTransferRecord],
     ) -> Result<Vec<LoggedLeaf>, ServiceError> {
@@ -73,7 +73,7 @@ impl<'a> CoveringCheckpoints<'a> {
         }
 
         // Once a signed checkpoint covers the leaves, each can be proven.
-        let first = append_until_signed(local, leaves)?;
+        let first = append_and_await_signature(local, leaves)?;
         let mut logged = Vec::new();
         for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
             logged.push(self.prove_leaf(local.id, index, opening)?.ok_or_else(unsigned_error)?);
@@ -99,7 +99,7 @@ impl<'a> CoveringCheckpoints<'a> {
 }
 
 /// Appends leaves, waits for their signature, and returns the index of the first.
-fn append_until_signed(local: &LocalLog, leaves: Vec<NewLeaf>) -> Result<LeafIndex, ServiceError> {
+fn append_and_await_signature(local: &LocalLog, leaves: Vec<NewLeaf>) -> Result<LeafIndex, ServiceError> {
     match local.writer.append_and_wait(leaves, Lane::Urgent) {
         AppendResponse::Signed { first, .. } => Ok(first),
         AppendResponse::Busy => Err(ServiceError::busy()),

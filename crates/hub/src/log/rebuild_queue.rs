@@ -27,7 +27,7 @@ struct QueuedRange {
 
 /// Queues leaves of one of this hub's logs. Does nothing for another hub's log.
 pub(crate) fn enqueue_own_leaves(local: &LocalLog, log: &LogId, leaves: Range<u64>) -> Result<(), StoreError> {
-    let Some(generation) = generations(local).iter().position(|own| own == log) else { return Ok(()) };
+    let Some(generation) = list_own_log_ids(local).iter().position(|own| own == log) else { return Ok(()) };
     if leaves.is_empty() {
         return Ok(());
     }
@@ -48,7 +48,7 @@ pub(crate) fn enqueue_own_logs_once(local: &LocalLog) -> Result<(), StoreError> 
         return Ok(());
     }
 
-    for log in generations(local) {
+    for log in list_own_log_ids(local) {
         match local.store.logs.log_size(&log) {
             Ok(size) => enqueue_own_leaves(local, &log, 0..size.0)?,
             // A hub that was recovered without a backup may lack an earlier generation.
@@ -69,7 +69,7 @@ pub(crate) fn is_empty(local: &LocalLog) -> Result<bool, StoreError> {
 }
 
 /// Passes the oldest page of leaves to `rebuild`, and dequeues it if that succeeds. Returns whether there was one.
-pub(crate) fn process_next_page(
+pub(crate) fn rebuild_and_dequeue_page(
     local: &LocalLog,
     rebuild: impl FnOnce(&LogId, Range<u64>) -> Result<(), StoreError>,
 ) -> Result<bool, StoreError> {
@@ -86,7 +86,7 @@ pub(crate) fn process_next_page(
 }
 
 /// This hub's logs, oldest first.
-fn generations(local: &LocalLog) -> Vec<LogId> {
+fn list_own_log_ids(local: &LocalLog) -> Vec<LogId> {
     let snapshot = local.membership.snapshot();
     snapshot.roster.hub(&local.me).iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect()
 }

@@ -25,19 +25,19 @@ impl FirstContactCheck {
     /// Fails until a majority has confirmed the roster. After that it always succeeds, since the roster only moves
     /// forward.
     pub fn require_confirmed_roster(&self, now: UnixSeconds) -> Result<(), ServiceError> {
-        let awaits = self.membership.data_dir.awaits_first_contact();
+        let awaits = self.membership.data_dir.is_roster_unconfirmed();
         if !awaits.map_err(|error| ServiceError::retryable_error(error.to_string()))? {
             return Ok(());
         }
         // A peer gets an unrestricted session only if it has the same newest roster, so such a session is a confirmation.
         let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
-        self.membership.check_first_contact(&named_by, now).map_err(|error| {
+        self.membership.check_majority_confirms_roster(&named_by, now).map_err(|error| {
             ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).with_hint(
                 "the hub continues automatically once enough other hubs are connected; `cresset peers` shows them",
             )
         })?;
         tracing::info!(hubs = named_by.len(), "a majority of the hubs has confirmed the roster");
-        self.membership.data_dir.end_first_contact().map_err(ServiceError::from)
+        self.membership.data_dir.mark_roster_confirmed().map_err(ServiceError::from)
     }
 }

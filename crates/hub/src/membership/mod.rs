@@ -167,7 +167,7 @@ impl Membership {
     }
 
     /// The first roster version with a hub entry that satisfies `predicate`. Used to tell which of two keys is newer.
-    pub(crate) fn first_version_listing(&self, predicate: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
+    pub(crate) fn find_first_version_with_hub(&self, predicate: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
         let chain = &self.state.lock().chain;
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&predicate)).map(|roster| roster.version())
     }
@@ -202,7 +202,7 @@ impl Membership {
     }
 
     /// The next rosters, about one message of them, so that a request never copies the whole chain.
-    pub(crate) fn next_rosters(&self, version: RosterVersion) -> Vec<SignedRoster> {
+    pub(crate) fn list_roster_page_after(&self, version: RosterVersion) -> Vec<SignedRoster> {
         let state = self.state.lock();
         let mut next = Vec::new();
         let mut bytes = 0_usize;
@@ -237,7 +237,7 @@ impl Membership {
     }
 
     /// A hub's entry in the first version that lists it.
-    pub(crate) fn first_listing(&self, hub: &HubId) -> Option<HubEntry> {
+    pub(crate) fn find_earliest_hub_entry(&self, hub: &HubId) -> Option<HubEntry> {
         let state = self.state.lock();
         state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
     }
@@ -252,7 +252,7 @@ impl Membership {
     }
 
     /// Checks that more than half of the newest version's active hubs have confirmed it.
-    pub(crate) fn check_first_contact(&self, named_by: &[HubId], now: UnixSeconds) -> Result<(), ChainError> {
+    pub(crate) fn check_majority_confirms_roster(&self, named_by: &[HubId], now: UnixSeconds) -> Result<(), ChainError> {
         let chain = &self.state.lock().chain;
         let newest = chain.current().digest();
         let named: Vec<_> = named_by.iter().map(|hub| (*hub, newest)).collect();
@@ -352,7 +352,7 @@ fn add_new_suspensions(
     let mut accepted = Vec::new();
     let mut first_refusal = None;
     for statement in statements.iter().filter(|statement| !known.contains(statement)) {
-        match add_suspension(state, statement, now) {
+        match verify_and_add_suspension(state, statement, now) {
             Ok(Some(suspension)) => {
                 log_suspension(&suspension, now);
                 accepted.push(suspension.signed().clone());
@@ -377,7 +377,7 @@ pub fn load_suspensions(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspe
 }
 
 /// Verifies a suspension and adds it to `state`. Returns `None` if it changes nothing.
-fn add_suspension(
+fn verify_and_add_suspension(
     state: &mut StoredMembership,
     statement: &SignedSuspension,
     now: UnixSeconds,

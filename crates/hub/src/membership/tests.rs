@@ -14,7 +14,7 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::*;
 use crate::config::HubConfig;
-use crate::lifecycle::enrol::request::{EnrolmentParams as Request, build_enrolment_request, designation_evidence};
+use crate::lifecycle::enrol::request::{EnrolmentParams as Request, ensure_keys_and_build_request, build_designation_evidence};
 use crate::state::orders::OperatorDecision;
 
 const ROLE: &str = "officer-1";
@@ -92,11 +92,11 @@ fn scene() -> MembershipFixture {
             jurisdiction: Country::parse(country).unwrap(),
             endpoints: vec![format!("{domain}:7443").parse().unwrap()],
             domain,
-            designation: designation_evidence(b"the act"),
+            designation: build_designation_evidence(b"the act"),
             recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
         };
         let (_, request) =
-            build_enrolment_request(&data_dir, &store(&format!("{country}-keys")), request, NOW).unwrap();
+            ensure_keys_and_build_request(&data_dir, &store(&format!("{country}-keys")), request, NOW).unwrap();
         (data_dir, request.to_hub_entry())
     });
     let [(data_dir, own), (_, other)] = enrolled;
@@ -309,10 +309,10 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     let later = std::iter::successors(Some(after(&scene.listed)), |body| Some(after(body)));
     let later: Vec<_> = later.take(ROSTERS_PER_MESSAGE_MAX).map(|body| scene.sign_roster(&body)).collect();
     membership.verify_and_apply_rosters(&later, NOW).unwrap();
-    let page = membership.next_rosters(RosterVersion(1));
+    let page = membership.list_roster_page_after(RosterVersion(1));
     assert!(page == later);
     let all = membership.rosters_after(RosterVersion(0));
-    let page = membership.next_rosters(RosterVersion(0));
+    let page = membership.list_roster_page_after(RosterVersion(0));
     assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && page == all[..all.len() - 1]);
 }
 

@@ -52,7 +52,7 @@ impl MissedUpdateService {
 
         // A background task queues the missed updates, and may lag. Read ahead in the changes that it has not seen
         // yet, to correct its queue below.
-        let position = self.follower.position()?.unwrap_or(Cursor::START);
+        let position = self.follower.load_position()?.unwrap_or(Cursor::START);
         let page = publisher.catalog().changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
         let unseen = queue::find_owed_updates(publisher, &page.items)?;
 
@@ -69,7 +69,7 @@ impl MissedUpdateService {
                 domain: hub.domain.clone(),
                 count: objects.len().min(COUNTED_MAX),
                 objects: objects.iter().take(NAMED_MAX).map(ObjectUuid::hyphenated).collect(),
-                state: self.state(&hub.id),
+                state: self.determine_sending_state(&hub.id),
             });
         }
         Ok(report)
@@ -93,12 +93,12 @@ impl MissedUpdateService {
         let snapshot = self.publisher.membership().snapshot();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
             if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain) {
-                missed.state = self.state(&hub.id);
+                missed.state = self.determine_sending_state(&hub.id);
             }
         }
     }
 
-    fn state(&self, hub: &HubId) -> MissedUpdatesState {
+    fn determine_sending_state(&self, hub: &HubId) -> MissedUpdatesState {
         if !self.publisher.membership().snapshot().may_receive(hub) || self.publisher.check_ready().is_err() {
             return MissedUpdatesState::Waiting;
         }
@@ -106,7 +106,7 @@ impl MissedUpdateService {
     }
 
     /// Sends missed updates for as long as the node runs.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run_resend_loop(self: Arc<Self>) {
         let mut membership = self.publisher.membership().subscribe();
         let mut catalog = self.publisher.catalog().subscribe();
         let mut last_error = String::new();
@@ -141,7 +141,7 @@ impl MissedUpdateService {
         }
 
         let mut has_more =
-            self.follower.process_next_page(|changes| self.enqueue(&queue::find_owed_updates(publisher, changes)?))?;
+            self.follower.process_next_page(|changes| self.update_hub_queues(&queue::find_owed_updates(publisher, changes)?))?;
         if publisher.log().check_may_log_release().is_err() {
             return Ok(has_more);
         }
@@ -153,7 +153,7 @@ impl MissedUpdateService {
         Ok(has_more)
     }
 
-    fn enqueue(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
+    fn update_hub_queues(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
         for hub in self.publisher.membership().snapshot().roster.hubs() {
             queue::update_rows(self.publisher.store(), &hub.id, updates)?;
         }
@@ -168,20 +168,20 @@ impl MissedUpdateService {
             return Ok(false);
         }
 
-        self.check_ready(snapshot)?;
+        self.catch_up_and_check_ready(snapshot)?;
         resend::resend_newest_versions(publisher, &objects)?;
 
-        self.check_ready(snapshot)?;
-        resend::send_notices(publisher, &objects)?;
+        self.catch_up_and_check_ready(snapshot)?;
+        resend::send_notices_or_schedule_supersession(publisher, &objects)?;
 
-        self.check_ready(snapshot)?;
+        self.catch_up_and_check_ready(snapshot)?;
         queue::remove(publisher.store(), hub, &objects)?;
         Ok(true)
     }
 
     /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, its catalog
     /// shows every version in its log, and the membership is still `snapshot`.
-    fn check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
+    fn catch_up_and_check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
         publisher.object_locks().wait_for_current();
         publisher.check_may_publish()?;

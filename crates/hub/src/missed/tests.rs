@@ -215,7 +215,7 @@ async fn objects_of_a_blocked_origin_wait_while_its_withdrawals_apply() {
 
     // The inbox alone must admit them, and the clock stands still.
     unblock(at, ee.log.me);
-    block_in_place(|| ingest::process_inbox(&at.ingest, &mut EnvelopeQueue::default(), drop)).unwrap();
+    block_in_place(|| ingest::retry_due_inbox_rows(&at.ingest, &mut EnvelopeQueue::default(), drop)).unwrap();
     let version =
         |number| at.catalog.current_version(&id(number)).unwrap().live().map(|record| record.object.version.0);
     assert_eq!([1, 2, 3, 4].map(version), [Some(200), None, Some(200), None]);

@@ -43,7 +43,7 @@ pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHan
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
             // A new roster may name another bundle, which is fetched at once.
             let pause = if roster_is_new { Duration::ZERO } else { FETCH_PERIOD };
-            fetcher.apply_or_fetch(&policy, pause).await;
+            fetcher.apply_policy_or_fetch_bundle(&policy, pause).await;
         }
         gate_was_open = gate_is_open;
 
@@ -62,7 +62,7 @@ struct BundleFetcher {
 
 impl BundleFetcher {
     /// Applies the required policy. Fetches its bundle if that is missing, unless the last request was within `pause`.
-    async fn apply_or_fetch(&mut self, policy: &Arc<PolicyService>, pause: Duration) {
+    async fn apply_policy_or_fetch_bundle(&mut self, policy: &Arc<PolicyService>, pause: Duration) {
         let applied = cresset_tasks::block_in_place(|| apply_required_policy(policy));
         let Err(PolicyError::ConsortiumMissing(bundle)) = applied else { return };
         if self.last_fetch.is_some_and(|time| time.elapsed() < pause) {
@@ -70,7 +70,7 @@ impl BundleFetcher {
         }
 
         self.last_fetch = Some(Instant::now());
-        if distribution::fetch_bundle(policy, &self.network, &bundle).await {
+        if distribution::fetch_and_store_bundle(policy, &self.network, &bundle).await {
             // A remaining error is kept and retried.
             let _ = cresset_tasks::block_in_place(|| apply_required_policy(policy));
         }
@@ -79,7 +79,7 @@ impl BundleFetcher {
 
 /// Reading the history updates its cache, so that the next start reads little of the log.
 fn refresh_history_cache(policy: &PolicyService) {
-    if let Err(error) = cresset_tasks::block_in_place(|| history::load_logged_changes(&policy.store, &policy.log.id)) {
+    if let Err(error) = cresset_tasks::block_in_place(|| history::load_and_cache_logged_changes(&policy.store, &policy.log.id)) {
         tracing::error!(%error, "the log cannot be read for changes of the policy");
     }
 }
@@ -112,7 +112,7 @@ fn try_apply_required_policy(policy: &PolicyService, write_guard: &PolicyWriteGu
     let selection = selection::load_required_bundles(&policy.store, &policy.log.id, &policy.membership)?;
     let known = policy.current_engine();
     let engine = if selection.has_digests(known.bundles()) { known } else { Arc::new(selection.build_engine()?) };
-    if !selection::is_logged(&policy.store, &policy.log.id, &engine)? {
+    if !selection::is_last_logged_policy(&policy.store, &policy.log.id, &engine)? {
         return log_and_activate(policy, write_guard, &selection, engine, policy.log.now());
     }
     activate_policy(policy, &selection, engine);

@@ -11,10 +11,10 @@ use super::{PolicyService, history};
 use crate::error::{ErrorKind, ServiceError};
 
 /// Asks connected hubs in turn. Returns whether the policy bundle was fetched.
-pub(super) async fn fetch_bundle(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
+pub(super) async fn fetch_and_store_bundle(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
     for peer in network.peers() {
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
-            Ok(RosterResponse::Policy(bytes)) => match store_if_requested(&policy.store, digest, &bytes) {
+            Ok(RosterResponse::Policy(bytes)) => match store_bundle_if_digest_matches(&policy.store, digest, &bytes) {
                 Ok(true) => {
                     tracing::info!(%digest, hub = %peer.hub, "received the consortium's policy bundle");
                     return true;
@@ -29,7 +29,7 @@ pub(super) async fn fetch_bundle(policy: &PolicyService, network: &NetworkHandle
 }
 
 /// Stores a peer's response if it is the requested bundle.
-pub(super) fn store_if_requested(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
+pub(super) fn store_bundle_if_digest_matches(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
     let bundle = PolicyBundle::from_bytes(bytes).ok();
     let is_requested = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
     if is_requested {
@@ -50,7 +50,7 @@ pub fn serve_bundle(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec
 }
 
 /// Whether this hub has the bundle.
-pub fn is_stored(policy: &PolicyService, digest: &PolicyDigest) -> Result<bool, StoreError> {
+pub fn is_bundle_stored(policy: &PolicyService, digest: &PolicyDigest) -> Result<bool, StoreError> {
     Ok(history::load_stored_bundle(&policy.store, digest)?.is_some())
 }
 

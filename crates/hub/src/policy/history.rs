@@ -82,10 +82,10 @@ struct CachedPolicyHistory {
 }
 
 /// All changes in the current log, oldest first, including durably queued ones.
-pub fn load_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
+pub fn load_logged_and_queued_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
     // Read the queue first: a leaf that is sequenced meanwhile is then seen twice, never missed.
     let queued = store.queued_entries(LeafKind::Policy)?;
-    let mut changes = load_logged_changes(store, log)?;
+    let mut changes = load_and_cache_logged_changes(store, log)?;
     for change in queued.iter().filter_map(|entry| LoggedPolicyChange::read(log, entry, None)) {
         if !changes.iter().any(|logged| logged.at == change.at && logged.bundles == change.bundles) {
             changes.push(change);
@@ -155,7 +155,7 @@ impl LogGenerations {
 }
 
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
-pub(super) fn load_logged_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
+pub(super) fn load_and_cache_logged_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
     let cache_key = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;

@@ -105,7 +105,7 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     assert_eq!(adopted.len(), 2);
     let mirrored = async {
         loop {
-            let change = history::load_changes(&ee.store, &own).unwrap().pop().unwrap();
+            let change = history::load_logged_and_queued_changes(&ee.store, &own).unwrap().pop().unwrap();
             if let Some(index) = change.index
                 && at.services.store.logs.entry(&own, index).is_ok()
             {
@@ -126,7 +126,7 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     drop(store);
     let options = FsckOptions { consortium, own, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, _) = Store::repair(&database, &StoreOptions::default(), &options).unwrap();
-    assert!(matches!(history::load_logged_changes(&store, &own), Err(cresset_provenance::StoreError::Gap { .. })));
+    assert!(matches!(history::load_and_cache_logged_changes(&store, &own), Err(cresset_provenance::StoreError::Gap { .. })));
     drop(store);
 
     let ee = at.start_peer("EE", Default::default()).await;

@@ -30,11 +30,11 @@ use crate::membership::{Membership, MembershipSnapshot};
 
 pub use crate::policy::error::PolicyError;
 pub use change::{apply_required_policy, build_policy_share, keep_policy_current};
-pub use distribution::{ImportError, import_bundle, is_stored, serve_bundle};
+pub use distribution::{ImportError, import_bundle, is_bundle_stored, serve_bundle};
 pub use history::load_stored_bundle;
 pub use outdated::dequeue_outdated_publishes;
 pub(crate) use outdated::reapply_policy_after_recovery;
-pub(crate) use selection::reinstate_bundles;
+pub(crate) use selection::restore_national_bundles;
 
 /// The policy in force.
 pub struct PolicyService {

@@ -57,7 +57,7 @@ pub fn adopt_bundle(
     let engine = selection.build_engine()?;
 
     // One operator alone must not remove a rule that requires a second person's approval.
-    if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
+    if let Some(until) = record_approval_if_required(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
 
@@ -98,7 +98,7 @@ fn find_highest_version(policy: &PolicyService, adopted: &[Option<PolicyDigest>]
 
 /// Records an operator's approval if the change lifts a second-person rule, and returns the deadline if another is
 /// still needed. Otherwise one operator could lift the rule, publish, and restore it.
-fn second_approval_deadline(
+fn record_approval_if_required(
     policy: &PolicyService,
     engine: &Engine,
     approval: &OperatorApproval,
@@ -136,7 +136,7 @@ pub fn roll_back(
     let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
     let selection = PolicyBundleSelection { consortium, national: previous.clone() };
     let engine = selection.build_engine()?;
-    if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
+    if let Some(until) = record_approval_if_required(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
 
@@ -172,9 +172,9 @@ fn load_adoption_history(policy: &PolicyService) -> Result<AdoptionHistory, Stor
     let LogGenerations { logs, missing } = LogGenerations::load_up_to(&policy.store, &policy.log.id)?;
     let mut all_changes = Vec::new();
     for earlier_log in logs.iter().skip(1).rev() {
-        all_changes.extend(history::load_logged_changes(&policy.store, earlier_log)?);
+        all_changes.extend(history::load_and_cache_logged_changes(&policy.store, earlier_log)?);
     }
-    all_changes.extend(history::load_changes(&policy.store, &policy.log.id)?);
+    all_changes.extend(history::load_logged_and_queued_changes(&policy.store, &policy.log.id)?);
 
     let bundles = all_changes.iter().map(|change| change.find_national_bundle(policy)).collect::<Result<_, _>>()?;
     Ok(AdoptionHistory { bundles, missing_log: missing })

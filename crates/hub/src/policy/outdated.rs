@@ -10,7 +10,7 @@ use super::{PolicyService, change};
 
 /// Dequeues publishes that were decided under another policy than the log's, to decide them again. The writer must be paused.
 pub fn dequeue_outdated_publishes(store: &Store, log: &LogId) -> Result<(), StoreError> {
-    let mut in_force = history::load_logged_changes(store, log)?.pop().map(|change| change.bundles);
+    let mut in_force = history::load_and_cache_logged_changes(store, log)?.pop().map(|change| change.bundles);
     let taken = store.take_back_publishes(|entry, table| {
         if let Some(change) = LoggedPolicyChange::read(log, entry, None) {
             in_force = Some(change.bundles);

@@ -62,13 +62,13 @@ pub(super) fn load_required_bundles(
 fn load_required_policy(local: &LocalLog) -> Result<ActivePolicy, PolicyError> {
     let selection = load_required_bundles(&local.store, &local.id, &local.membership)?;
     let engine = selection.build_engine()?;
-    let fault = if is_logged(&local.store, &local.id, &engine)? { None } else { Some(PolicyError::NotLogged) };
+    let fault = if is_last_logged_policy(&local.store, &local.id, &engine)? { None } else { Some(PolicyError::NotLogged) };
     Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium_digest(), fault })
 }
 
 /// Whether the log names this engine as the one in force.
-pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
-    let changes = history::load_changes(store, log)?;
+pub(super) fn is_last_logged_policy(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
+    let changes = history::load_logged_and_queued_changes(store, log)?;
     let names_engine =
         |change: &LoggedPolicyChange| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
     Ok(changes.last().is_some_and(names_engine))
@@ -103,13 +103,13 @@ fn load_national_bundle(
 }
 
 pub(super) fn load_last_policy_change(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, PolicyError> {
-    if let Some(change) = history::load_changes(store, log)?.pop() {
+    if let Some(change) = history::load_logged_and_queued_changes(store, log)?.pop() {
         return Ok(Some(change));
     }
 
     let generations = LogGenerations::load_up_to(store, log)?;
     for before in generations.logs.iter().skip(1) {
-        if let Some(change) = history::load_logged_changes(store, before)?.pop() {
+        if let Some(change) = history::load_and_cache_logged_changes(store, before)?.pop() {
             return Ok(Some(change));
         }
     }
@@ -118,7 +118,7 @@ pub(super) fn load_last_policy_change(store: &Store, log: &LogId) -> Result<Opti
 
 /// The usable part of the last policy, for a hub that cannot release.
 pub(super) fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
-    let changes = history::load_changes(store, log).unwrap_or_default();
+    let changes = history::load_logged_and_queued_changes(store, log).unwrap_or_default();
     let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
     let load = |digest: &PolicyDigest| load_stored_bundle(store, digest).ok().flatten();
     let above = digests.iter().skip(1).filter_map(load);
@@ -143,7 +143,7 @@ pub(super) fn store_national_bundle(store: &Store, digest: &PolicyDigest, bytes:
 }
 
 /// Stores the national policy bundles that were restored from the journal.
-pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
+pub(crate) fn restore_national_bundles(store: &Store) -> Result<(), StoreError> {
     for (_, bytes) in store.cursors.cursors_from(NATIONAL, "", usize::MAX)? {
         if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
             store.policies.put_policy(&bundle.digest(), &bytes)?;

@@ -34,15 +34,15 @@ fn only_the_bundle_that_the_roster_names_is_taken_from_a_peer() {
     let mut altered = bytes.clone();
     *altered.last_mut().unwrap() ^= 1;
     for other in [altered, national(1).to_bytes(), vec![], vec![0xff; 9]] {
-        assert!(!distribution::store_if_requested(&store, &digest, &other).unwrap());
+        assert!(!distribution::store_bundle_if_digest_matches(&store, &digest, &other).unwrap());
     }
     let ours = national(1);
     assert!(
-        !distribution::store_if_requested(&store, &ours.digest(), &ours.to_bytes()).unwrap(),
+        !distribution::store_bundle_if_digest_matches(&store, &ours.digest(), &ours.to_bytes()).unwrap(),
         "nobody else makes our laws"
     );
     assert_eq!(load_stored_bundle(&store, &digest).unwrap(), None);
-    assert!(distribution::store_if_requested(&store, &digest, &bytes).unwrap());
+    assert!(distribution::store_bundle_if_digest_matches(&store, &digest, &bytes).unwrap());
     assert_eq!(load_stored_bundle(&store, &digest).unwrap(), Some(agreed));
 }
 
@@ -60,7 +60,7 @@ fn the_history_has_what_waits_for_the_writer_and_what_is_logged() {
     let (store, log, writer) = paused_log(directory.path());
     let append = |version: u64| writer.append_and_wait(vec![leaf(&log, version)], Lane::Barrier);
     let seen = || {
-        let changes = history::load_changes(&store, &log).unwrap();
+        let changes = history::load_logged_and_queued_changes(&store, &log).unwrap();
         changes.iter().map(|change| (change.index.map(|index| index.0), change.at.0)).collect::<Vec<_>>()
     };
     assert_eq!(seen(), []);

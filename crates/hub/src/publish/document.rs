@@ -27,7 +27,7 @@ impl PublishDocument {
         }
     }
 
-    pub(super) fn compress(&self) {
+    pub(super) fn compress_if_large_and_unshared(&self) {
         let mut form = self.0.lock();
         if let DocumentStorage::Plain(bytes) = &mut *form
             && bytes.len() >= COMPRESSED_BYTES_MIN
@@ -53,7 +53,7 @@ mod tests {
         let bytes = || b"0123456789abcdef".repeat(COMPRESSED_BYTES_MIN / 16);
         let document = PublishDocument::from(bytes());
         let clone = document.clone();
-        document.compress();
+        document.compress_if_large_and_unshared();
         assert!(matches!(&*clone.0.lock(), DocumentStorage::Compressed(_)));
         assert!(*clone.bytes() == bytes());
     }

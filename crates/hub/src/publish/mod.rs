@@ -59,7 +59,7 @@ use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
-pub use self::intake::parsing::{read_single_object, read_with_warnings};
+pub use self::intake::parsing::{parse_and_mark_single_object, parse_single_object_with_warnings};
 pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_as_marked};
 pub use self::plan::{approvals, imported};
 pub use api::drafts::DraftBase;
@@ -67,7 +67,7 @@ pub use api::gateways::KnownVersion;
 pub use api::owners::OwnershipClaim;
 pub use api::{feed, file, submit};
 pub use commit::execute::execute_plans;
-pub(crate) use commit::prepare::{check_quality, check_second_person};
+pub(crate) use commit::prepare::{check_quality, check_second_person_approval};
 pub use derived::may_quote;
 pub use document::PublishDocument;
 pub use error::{InputError, InputErrorKind, PublishError};

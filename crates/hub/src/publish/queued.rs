@@ -112,11 +112,11 @@ impl Publisher {
     ) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
         let cached = indexes.remove(&hub);
         if !is_numbering_stable {
-            return outbox::OutboxIndex::default().list_object_deliveries(&self.log, &hub);
+            return outbox::OutboxIndex::default().refresh_and_list_object_deliveries(&self.log, &hub);
         }
 
         let mut index = cached.unwrap_or_default();
-        let deliveries = index.list_object_deliveries(&self.log, &hub)?;
+        let deliveries = index.refresh_and_list_object_deliveries(&self.log, &hub)?;
         indexes.insert(hub, index);
         Ok(deliveries)
     }

@@ -19,12 +19,12 @@ impl PublishSecrets {
     }
 
     /// The root of a version's seed tree.
-    pub(super) fn tree_seed(&self, object: &CtiObject) -> AttributeSeed {
+    pub(super) fn derive_tree_seed(&self, object: &CtiObject) -> AttributeSeed {
         AttributeSeed::tree(self.derive_seed(b"tree\0", object))
     }
 
     /// The seed of a version's flat salts.
-    pub(super) fn flat_seed(&self, object: &CtiObject) -> AttributeSeed {
+    pub(super) fn derive_flat_seed(&self, object: &CtiObject) -> AttributeSeed {
         AttributeSeed::new(self.derive_seed(b"flat\0", object))
     }
 

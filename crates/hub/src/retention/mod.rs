@@ -15,7 +15,7 @@ use cresset_protocol::log::public::EraseCause;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::Publisher;
@@ -47,7 +47,7 @@ impl RetentionService {
         Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
     }
 
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run_expiry_loop(self: Arc<Self>) {
         loop {
             match cresset_tasks::block_in_place(|| self.schedule_and_destroy_due()) {
                 Ok(true) => tokio::task::yield_now().await,
@@ -63,8 +63,8 @@ impl RetentionService {
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
     fn schedule_and_destroy_due(&self) -> Result<bool, ServiceError> {
         let now = self.publisher.log().now();
-        let has_more = self.follower.process_next_page(|changes| Ok(self.schedule_stored(changes)?))?;
-        self.schedule_reviewed(now)?;
+        let has_more = self.follower.process_next_page(|changes| Ok(self.schedule_expiry_of_changed_versions(changes)?))?;
+        self.schedule_expiry_of_review_cases(now)?;
 
         // Usually nothing is due, which the first row of the schedule shows.
         if self.load_due_rows(now, 1)?.is_empty() {
@@ -111,13 +111,13 @@ impl RetentionService {
         Ok(())
     }
 
-    fn schedule_stored(&self, changes: &[Change]) -> Result<(), StoreError> {
+    fn schedule_expiry_of_changed_versions(&self, changes: &[Change]) -> Result<(), StoreError> {
         // A version may enter the feed as withdrawn, and still have its content.
         let mut kept = changes.iter().filter(|change| change.kind != ChangeKind::Erased);
         kept.try_for_each(|change| self.schedule_record_expiry(&change.record))
     }
 
-    fn schedule_reviewed(&self, now: UnixSeconds) -> Result<(), StoreError> {
+    fn schedule_expiry_of_review_cases(&self, now: UnixSeconds) -> Result<(), StoreError> {
         let mut reviewed = self.reviewed.lock();
         if reviewed.is_some_and(|last| now.0.abs_diff(last.0) < RETRY_S) {
             return Ok(());
@@ -144,7 +144,7 @@ impl RetentionService {
         let mut expired = Vec::new();
         let mut to_retry = BTreeSet::new();
         for uuid in objects {
-            match self.find_expired_versions(uuid, now)? {
+            match self.expire_and_list_destroyable_versions(uuid, now)? {
                 Some(records) => expired.extend(records),
                 None => {
                     to_retry.insert(*uuid);
@@ -154,7 +154,7 @@ impl RetentionService {
 
         // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
         expired.iter().try_for_each(|record| self.withdrawals.hide_version(record))?;
-        let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
+        let outcomes = self.withdrawals.destroy_unless_held(&expired, EraseCause::Retention)?;
 
         // What is under a legal hold stays, and is tried again later.
         for (record, outcome) in expired.iter().zip(outcomes) {
@@ -166,7 +166,7 @@ impl RetentionService {
     }
 
     /// Handles the expiry of an object, and returns its versions to destroy. `None` if that must be tried again.
-    fn find_expired_versions(
+    fn expire_and_list_destroyable_versions(
         &self,
         uuid: &ObjectUuid,
         now: UnixSeconds,
@@ -205,7 +205,7 @@ impl RetentionService {
             return Ok(false);
         }
 
-        let Some(summary) = publisher.catalog().summary(&current)? else { return Ok(false) };
+        let Some(summary) = publisher.catalog().load_summary(&current)? else { return Ok(false) };
         let container_deadline = summary.classes.get(summary.container).and_then(|class| class.destroy_by);
         let is_wholly_expired = container_deadline.is_some_and(|time| time <= now);
         if !is_wholly_expired && !self.republish_unexpired_units(uuid, now)? {
@@ -220,7 +220,7 @@ impl RetentionService {
         let outlives_current = |record: &ObjectRecord| {
             record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
         };
-        if !own_versions(self.publisher.catalog(), uuid)?.iter().any(outlives_current) {
+        if !load_own_versions(self.publisher.catalog(), uuid)?.iter().any(outlives_current) {
             return Ok(false);
         }
 

@@ -15,7 +15,7 @@ use thiserror::Error;
 use super::remembered::{RememberedAnswer, RememberedAnswers};
 use super::{LocalReviewCase, ReviewQueue};
 use crate::catalog::VERSION_STEP;
-use crate::catalog::ownership::accepted_versions;
+use crate::catalog::ownership::load_accepted_versions;
 use crate::error::ServiceError;
 
 /// The analyst's answer.
@@ -71,7 +71,7 @@ pub fn apply_answer(
     assign_version(queue, format, object, &mut corrected, &mut entry)?;
     let version = ObjectVersion(entry.version);
 
-    let remembered = add_to_remembered(queue, &object.uuid, entry)?;
+    let remembered = plan_remembered_answers_update(queue, &object.uuid, entry)?;
     Ok(AppliedAnswer { corrected, version, remembered })
 }
 
@@ -115,7 +115,7 @@ fn correct_document(
 }
 
 /// An object's remembered answers without and with `entry`. `None` if the document carries the whole answer.
-fn add_to_remembered(
+fn plan_remembered_answers_update(
     queue: &ReviewQueue,
     uuid: &ObjectUuid,
     entry: RememberedAnswer,
@@ -141,12 +141,12 @@ fn assign_version(
     entry: &mut RememberedAnswer,
 ) -> Result<(), ServiceError> {
     // A stored version is immutable, so its correction needs a higher one.
-    let stored = accepted_versions(&queue.store, &object.uuid)?;
+    let stored = load_accepted_versions(&queue.store, &object.uuid)?;
     let is_stored = stored.iter().any(|record| record.origin == queue.me && record.object.version >= object.version);
     let min_version = object.version.0.saturating_add(if is_stored { VERSION_STEP } else { 0 });
 
     // The correction itself may have raised the version far enough.
-    entry.version = stated_version(format, &corrected.native).unwrap_or(object.version.0);
+    entry.version = parse_stated_version(format, &corrected.native).unwrap_or(object.version.0);
     if entry.version > object.version.0 || entry.version >= min_version {
         return Ok(());
     }
@@ -154,7 +154,7 @@ fn assign_version(
     // Otherwise try to write the new version into the document.
     let amendment = Amendment { timestamp: Some(min_version), ..Amendment::default() };
     match format.amend(corrected.native.clone(), &[amendment]) {
-        Ok(native) if stated_version(format, &native) == Some(min_version) => corrected.native = native,
+        Ok(native) if parse_stated_version(format, &native) == Some(min_version) => corrected.native = native,
         // The format cannot carry it. Remember the document's own version, so that the hub can map it to the new
         // one.
         _ => entry.stated_version = Some(entry.version),
@@ -163,7 +163,7 @@ fn assign_version(
     Ok(())
 }
 
-fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
+fn parse_stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
     format.summarise(native).ok()?.first()?.timestamp
 }
 

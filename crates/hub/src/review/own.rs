@@ -13,8 +13,8 @@ use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 
 use super::local_case::{DISTRIBUTION, LocalReviewCase, RuleQuestion};
 use super::{CASES_MAX, ReviewQueue, ReviewQueueCase};
-use crate::catalog::ownership::accepted_versions;
-use crate::catalog::{creator_organisation_name, title};
+use crate::catalog::ownership::load_accepted_versions;
+use crate::catalog::{creator_organisation_name, extract_short_title};
 use crate::order::{PublishParameters, describe_misp_distribution};
 
 const PREFETCHED: usize = 1_024;
@@ -133,7 +133,7 @@ fn plan_case_changes(
     let previous = find_open_case(queue, &uuid)?;
 
     // Resubmitting a released file without its original options must not open a new case.
-    if candidate.plan.releases_nothing() && is_stored(queue, &uuid, version)? {
+    if candidate.plan.releases_nothing() && is_same_or_later_stored(queue, &uuid, version)? {
         return Ok(None);
     }
 
@@ -156,9 +156,9 @@ fn plan_case_changes(
 }
 
 /// Whether this hub has stored this or a later version of its own object.
-fn is_stored(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+fn is_same_or_later_stored(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
     let is_released = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
-    Ok(accepted_versions(&queue.store, uuid)?.iter().any(is_released))
+    Ok(load_accepted_versions(&queue.store, uuid)?.iter().any(is_released))
 }
 
 /// The MISP distribution to ask about. That is done only for operators' files: accounts choose their own, and MISP
@@ -240,7 +240,7 @@ fn build_case(
     Some(LocalReviewCase {
         uuid: object.uuid,
         version: object.version,
-        title: title(candidate.format.schema(), &object.units),
+        title: extract_short_title(candidate.format.schema(), &object.units),
         source: creator_organisation_name(candidate.format.schema(), &object.units),
         questions,
 

@@ -49,7 +49,7 @@ impl RememberedAnswers {
     }
 
     /// Pairs each object with the answers that apply to it, and sets the version that they assigned.
-    pub(crate) fn load_for_objects(
+    pub(crate) fn load_and_assign_versions(
         store: &Store,
         mut objects: Vec<ParsedObject>,
     ) -> Result<Vec<(ParsedObject, Self)>, StoreError> {

@@ -149,7 +149,7 @@ impl ForwardingRound {
                 continue;
             }
             for batch in sightings.chunks(BATCH_MAX) {
-                result = result.and(publish_batch(service, &audience, batch));
+                result = result.and(publish_and_mark_forwarded(service, &audience, batch));
             }
         }
         result
@@ -157,7 +157,7 @@ impl ForwardingRound {
 }
 
 /// Publishes sightings as one object for exactly this audience, and marks them as no longer due.
-fn publish_batch(
+fn publish_and_mark_forwarded(
     service: &SightingService,
     audience: &SightingAudience,
     entries: &[(SightingName, MarkedSighting)],
@@ -254,7 +254,7 @@ impl SightingRoutes {
         event: &ObjectUuid,
         sighted: &[SearchTerm],
     ) -> Result<Self, ServiceError> {
-        let (record, releases) = PublishedVersion::find_releases(&service.publisher, event)?;
+        let (record, releases) = PublishedVersion::load_newest_record_and_releases(&service.publisher, event)?;
         let tables = Vec::from_iter(releases.iter().map(|release| UnitRecipients::from_table(&release.table)));
         let recipients = |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_for_unit(unit)));
         Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })

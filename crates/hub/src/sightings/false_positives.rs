@@ -44,7 +44,7 @@ impl FalsePositives {
     }
 
     /// `sighted`, with the reports of a canonical value that count for the reader.
-    pub(crate) fn apply_to_times(
+    pub(crate) fn merge_into_sighting_times(
         &self,
         sighted: LatestSightingTimes,
         reader: &Reader<'_>,
@@ -103,7 +103,7 @@ impl SightingService {
     }
 
     /// For each object that may have a reported value, the UUIDs of the sightings that count for the reader. Never to be served.
-    pub(crate) fn reported_objects(
+    pub(crate) fn find_false_positives_by_object(
         &self,
         reader: &Reader<'_>,
         reported: &FalsePositives,

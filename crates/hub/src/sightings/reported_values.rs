@@ -44,7 +44,7 @@ impl SightingService {
         }
 
         let mut values = Vec::new();
-        for event in self.disputed_objects()? {
+        for event in self.refresh_and_list_disputed_objects()? {
             let all = load_for_event(&self.store, &event)?;
             let sightings: Vec<_> = all.iter().filter(|reported| is_binding_false_positive(reported)).collect();
             values.extend(self.collect_false_positives(&event, &sightings)?);
@@ -83,7 +83,7 @@ impl SightingService {
         sightings: &[&ReportedSighting],
     ) -> Result<Vec<FalsePositive>, StoreError> {
         let Some(record) = self.catalog.current_version(event)?.live() else { return Ok(Vec::new()) };
-        let indicators = self.sighted_indicators(&record, sightings)?;
+        let indicators = self.load_sighted_indicators(&record, sightings)?;
 
         let mut values = Vec::new();
         for reported in sightings {
@@ -129,7 +129,7 @@ impl SightingService {
     }
 
     /// At least the sighted indicators of a version, by UUID, with markings that include the container's.
-    fn sighted_indicators(
+    fn load_sighted_indicators(
         &self,
         record: &ObjectRecord,
         sightings: &[&ReportedSighting],

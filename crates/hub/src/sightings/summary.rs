@@ -75,7 +75,7 @@ impl SightingService {
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
         let organisation = &reader.principal().organisation;
-        let all = self.latest_sightings_by_attribute(reader, handle, HiddenAttributes::Excluded)?.into_iter();
+        let all = self.summarise_sightings_by_attribute(reader, handle, HiddenAttributes::Excluded)?.into_iter();
         let own = all.map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)));
         Ok(own.filter(|(_, times)| *times != LatestSightingTimes::default()).collect())
     }
@@ -87,13 +87,13 @@ impl SightingService {
         reader: &Reader<'_>,
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        self.latest_sightings_by_attribute(reader, handle, HiddenAttributes::Tolerated)
+        self.summarise_sightings_by_attribute(reader, handle, HiddenAttributes::Tolerated)
     }
 
     /// Finds, for each attribute (indicator) of an object, when it was last reported as seen, as a false positive
     /// and as expired. Only the reports (sightings) that count for this reader are used. `hidden` says whether the
     /// result may also cover attributes that the reader cannot see.
-    fn latest_sightings_by_attribute(
+    fn summarise_sightings_by_attribute(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
@@ -106,7 +106,7 @@ impl SightingService {
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
         let mut decisions = HashMap::new();
         for reported in &sightings {
-            if may_count(reader, reported, &mut decisions) {
+            if counts_for_reader(reader, reported, &mut decisions) {
                 let times = LatestSightingTimes::from_sighting(reported);
                 summaries.entry(reported.sighting.attribute).or_default().add_sighting(reported, times);
             }
@@ -115,7 +115,7 @@ impl SightingService {
     }
 
     /// The objects in which any account has reported a false positive or an expiry, visible or not. Never to be served.
-    pub(crate) fn disputed_objects(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    pub(crate) fn refresh_and_list_disputed_objects(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut cache = self.disputed.lock();
         let position = self.store.sightings.sightings_position();
 
@@ -158,7 +158,7 @@ fn remove_seen_with_hidden_times(
         return Ok(());
     }
 
-    let timed = reader.attributes_with_visible_times(handle)?;
+    let timed = reader.load_attributes_with_visible_times(handle)?;
     sightings.retain(|ReportedSighting { sighting, .. }| {
         sighting.kind != SightingKind::Seen || timed.as_ref().is_some_and(|timed| timed.contains(&sighting.attribute))
     });
@@ -166,7 +166,7 @@ fn remove_seen_with_hidden_times(
 }
 
 /// Whether a sighting counts for a reader. `decisions` caches what policy says for each hub, marking and storage time.
-fn may_count(
+fn counts_for_reader(
     reader: &Reader<'_>,
     reported: &ReportedSighting,
     decisions: &mut HashMap<(HubId, Marking, Option<u64>), bool>,

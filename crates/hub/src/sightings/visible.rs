@@ -35,7 +35,7 @@ impl SightingService {
         if all.is_empty() {
             return Ok(Vec::new());
         }
-        let Some(timed) = reader.attributes_with_visible_times(handle)? else { return Ok(Vec::new()) };
+        let Some(timed) = reader.load_attributes_with_visible_times(handle)? else { return Ok(Vec::new()) };
 
         let mut decisions = HashMap::new();
         let mut visible = Vec::new();
@@ -47,7 +47,7 @@ impl SightingService {
 
             // Ask policy once for each hub, marking and storage time.
             let key = (*hub, marking.clone(), reader.decider.time_for_cache_key(reported.stored));
-            let decide = || reader.decider.decide_sighting(hub, marking, reported.stored);
+            let decide = || reader.decider.decide_sighting_access(hub, marking, reported.stored);
             if let Some(obligations) = decisions.entry(key).or_insert_with(decide) {
                 let is_attributable = !obligations.contains(&Obligation::StripAttribution);
                 visible.push(VisibleSighting { reported, is_attributable });
@@ -57,14 +57,14 @@ impl SightingService {
     }
 
     /// The objects that have any sighting, visible or not, in order. For skipping work; never to be served.
-    pub fn sighted_objects(&self) -> Result<Vec<ObjectUuid>, StoreError> {
+    pub fn list_sighted_objects(&self) -> Result<Vec<ObjectUuid>, StoreError> {
         self.log.store.sightings.sighted_events()
     }
 
     /// The sightings of an object that the principal's own organisation reported.
     pub fn list_own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
         let mut all = super::load_for_event(&self.log.store, object)?;
-        all.retain(|reported| is_own(principal, reported));
+        all.retain(|reported| is_from_principal_organisation(principal, reported));
         Ok(all)
     }
 
@@ -138,9 +138,9 @@ impl SightingService {
 /// The hub's own accounts may remove any hub-wide false positive: the control socket or connector that added it cannot.
 fn may_remove(principal: &Principal, reported: &ReportedSighting) -> bool {
     let binds_hub = reported.authority == SightingAuthority::Hub && reported.sighting.kind != SightingKind::Seen;
-    is_own(principal, reported) || (binds_hub && principal.client.kind.is_own())
+    is_from_principal_organisation(principal, reported) || (binds_hub && principal.client.kind.is_own())
 }
 
-fn is_own(principal: &Principal, reported: &ReportedSighting) -> bool {
+fn is_from_principal_organisation(principal: &Principal, reported: &ReportedSighting) -> bool {
     matches!(reported.reporter, SightingReporter::Account { organisation, .. } if organisation == principal.organisation)
 }

@@ -174,7 +174,7 @@ impl SiteDeclarationService {
             let state = Some((
                 publisher.benign().own_declaration().map(|own| own.record.object.version),
                 publish::list_possible_recipients(&publisher.membership().snapshot(), &publisher.me()),
-                publisher.release_rule_fingerprints(),
+                publisher.collect_release_rule_fingerprints(),
             ));
             if state != sent {
                 match block_in_place(|| self.resend_declaration()) {

@@ -34,7 +34,7 @@ fn deliver(from: &HubServices, to: &HubServices) {
 
 /// The subset of `values` that the hub treats as benign.
 fn guarded(hub: &HubServices, values: &str) -> String {
-    let guard = hub.publisher.benign().current_guard();
+    let guard = hub.publisher.benign().get_or_rebuild_guard();
     Vec::from_iter(values.split_whitespace().filter(|value| guard.check(&Observable::read(value)).is_some())).join(" ")
 }
 
@@ -62,7 +62,7 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
     assert_eq!(error.kind, ErrorKind::NotFound, "{error}");
     deliver(&ee, at);
     assert_eq!([guarded(at, PROBES), guarded(&ee, PROBES)], ["id.bank.example 203.0.113.9"; 2]);
-    let reason = at.publisher.benign().current_guard().check(&Observable::read("bank.example")).unwrap();
+    let reason = at.publisher.benign().get_or_rebuild_guard().check(&Observable::read("bank.example")).unwrap();
     assert_eq!(reason.to_string(), "declared as a national site by ee.hub.example");
 
     ee.sites.retract(&values("bank.example")).unwrap();
@@ -126,7 +126,7 @@ async fn an_inactive_hub_guards_nothing_and_a_reinstated_one_gets_what_it_missed
 
     set_blocked(at, &ee, true);
     assert_eq!(guarded(at, "bank.example"), "");
-    assert_eq!(at.publisher.benign().declared_sites()[0].status, DeclarationStatus::HubInactive);
+    assert_eq!(at.publisher.benign().list_declared_sites()[0].status, DeclarationStatus::HubInactive);
     set_blocked(at, &ee, false);
     assert_eq!(guarded(at, "bank.example"), "bank.example");
 }
@@ -138,7 +138,7 @@ async fn the_receiver_applies_the_rules_itself() {
     let receive = |object: CtiObject| {
         ee.sites.publish_declaration(ParsedObject { object, warnings: Vec::new() }).unwrap();
         deliver(&ee, &hub.services);
-        let declared = hub.services.publisher.benign().declared_sites().remove(0);
+        let declared = hub.services.publisher.benign().list_declared_sites().remove(0);
         (declared.guarded, declared.invalid)
     };
     assert_eq!(
@@ -165,7 +165,7 @@ async fn an_uploaded_document_declares_nothing() {
     assert!(publisher.publish(None, document.to_string().into_bytes(), as_declaration).await.is_err());
     publisher.publish(None, document.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
     publisher.benign().reload_if_changed().unwrap();
-    assert!(publisher.benign().declared_sites().is_empty());
+    assert!(publisher.benign().list_declared_sites().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,15 +45,15 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.spawn_restarting("holds", bind_task(publisher, queue::run_hold_releases));
 
     // Taking objects back, and destroying them.
-    tasks.spawn_restarting("withdrawals", bind_task(sync, withdrawals::apply_withdrawals));
-    tasks.spawn_restarting("receipts", bind_task(sync, withdrawals::collect_receipts));
+    tasks.spawn_restarting("withdrawals", bind_task(sync, withdrawals::run_withdrawal_loop));
+    tasks.spawn_restarting("receipts", bind_task(sync, withdrawals::run_receipt_polling_loop));
     tasks.spawn_restarting("destruction", bind_task(withdrawals, withdrawal::destroy_when_due));
     tasks.spawn_restarting("clean-up", bind_task(publisher, cleanup::run_erasure_cleanup));
     let retention = Arc::new(RetentionService::new(publisher.clone(), withdrawals.clone()));
-    tasks.spawn_restarting("retention", bind_task(&retention, RetentionService::run));
+    tasks.spawn_restarting("retention", bind_task(&retention, RetentionService::run_expiry_loop));
     tasks.spawn_restarting("erasures", bind_task(subjects, DataSubjectService::enforce_erasures));
     tasks.spawn_restarting("stricter versions", bind_task(withdrawals, withdrawal::run_overshare_withdrawal_loop));
-    tasks.spawn_restarting("superseded versions", bind_task(withdrawals, withdrawal::finish_supersessions));
+    tasks.spawn_restarting("superseded versions", bind_task(withdrawals, withdrawal::run_supersession_logging_loop));
     tasks.spawn_restarting("derived objects", bind_task(withdrawals, withdrawal::run_cascade_loop));
 
     // Publishing without a request.
@@ -77,8 +77,8 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.spawn_restarting("own envelopes", bind_task(lifecycle, own_envelopes::run_envelope_recovery));
     tasks.spawn_restarting("rebuilding", bind_task(lifecycle, rebuild::run_rebuild_loop));
     tasks.spawn_restarting("republishing", bind_task(lifecycle, republish::run_republish_loop));
-    tasks.spawn_restarting("history", bind_task(&services.history, HistoryService::run));
-    tasks.spawn_restarting("missed updates", bind_task(&services.missed, MissedUpdateService::run));
+    tasks.spawn_restarting("history", bind_task(&services.history, HistoryService::run_job_loop));
+    tasks.spawn_restarting("missed updates", bind_task(&services.missed, MissedUpdateService::run_resend_loop));
     tasks.spawn_restarting("repair", bind_task(lifecycle, repair::run_repair_loop));
 
     // Keys and certificates.
@@ -95,7 +95,7 @@ pub(super) fn spawn_jobs(tasks: &mut Supervisor, services: &HubServices, unappli
 
     tasks.spawn_job("search index", bind_task(catalog, Catalog::index_remaining));
     tasks.spawn_job("earlier refusals", bind_task(ingest, ingest::requeue_legacy_refusals_once));
-    let finish_unapplied = move |service| withdrawal::finish_unapplied(service, unapplied.clone());
+    let finish_unapplied = move |service| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone());
     tasks.spawn_job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
     tasks.spawn_job("log recovery", bind_task(lifecycle, pull::run_log_recovery));
     tasks.spawn_job("leaving", bind_task(lifecycle, leaving::await_request_and_leave));

@@ -49,6 +49,6 @@ impl HubCredentials {
             listen: config.network.listen.clone(),
             networks: config.network.networks.clone(),
         };
-        Ok(Network::start_with(parts, config.network.routing()?)?)
+        Ok(Network::start_with(parts, config.network.build_routing()?)?)
     }
 }

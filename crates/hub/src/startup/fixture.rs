@@ -35,7 +35,7 @@ use super::{HubDependencies, HubServices};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
 use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, receive_envelope};
-use crate::lifecycle::enrol::request::{EnrolmentParams, build_enrolment_request, designation_evidence};
+use crate::lifecycle::enrol::request::{EnrolmentParams, ensure_keys_and_build_request, build_designation_evidence};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
 use crate::review::GatewayDrafts;
@@ -321,11 +321,11 @@ fn enrol(
         jurisdiction: Country::parse(country).unwrap(),
         endpoints: vec![endpoint.parse().unwrap()],
         domain: domain.clone(),
-        designation: designation_evidence(b"the act"),
+        designation: build_designation_evidence(b"the act"),
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     };
     let keys = FileKeyStore::open(directory.join(format!("{country}-keys"))).unwrap();
-    let (_, request) = build_enrolment_request(&data_dir, &keys, order, NOW).unwrap();
+    let (_, request) = ensure_keys_and_build_request(&data_dir, &keys, order, NOW).unwrap();
     let leaf = authority.issue(&hub_params(&domain), request.body().tls_key.as_bytes());
     let chain = [&leaf, &authority.issuing, &authority.root].map(|der| CertificateDer(der.to_vec()));
     data_dir.set_certificates(&chain).unwrap();

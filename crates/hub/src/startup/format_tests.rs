@@ -115,7 +115,7 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
     let record = peer.catalog.current_version(&id).unwrap().live().unwrap();
     let received = formats.rebuild(&peer.catalog.open(&record.object).unwrap().unwrap()).unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&received).unwrap(), expected, "it must not even arrive");
-    assert_eq!(peer.catalog.summary(&record).unwrap().unwrap().title, "Beacons in the energy sector");
+    assert_eq!(peer.catalog.load_summary(&record).unwrap().unwrap().title, "Beacons in the energy sector");
 
     let request = Arc::new(());
     let at_peer = access(&peer);

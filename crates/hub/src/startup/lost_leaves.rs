@@ -35,7 +35,7 @@ pub(super) async fn fill_own_gaps(
     let deadline = Instant::now() + WAIT_MAX;
 
     loop {
-        if fill_gaps_once(&filler, own_log, deadline).await? {
+        if try_fill_each_gap(&filler, own_log, deadline).await? {
             return Ok(());
         }
 
@@ -45,7 +45,7 @@ pub(super) async fn fill_own_gaps(
             );
             // The hub can start with gaps, as long as the history of its policy is readable. Load it only to check
             // that.
-            history::load_changes(store, &own_log)?;
+            history::load_logged_and_queued_changes(store, &own_log)?;
             return Ok(());
         }
 
@@ -60,13 +60,13 @@ async fn catch_up_with_rosters(network: &NetworkHandle, membership: &Membership,
     // A peer with a newer roster sends no leaves until this hub has that roster too.
     for peer in network.peers() {
         if peer.limited && Instant::now() < deadline {
-            current_log::fetch_listed_log(membership, network, peer.hub, clock).await;
+            current_log::sync_rosters_and_find_log(membership, network, peer.hub, clock).await;
         }
     }
 }
 
 /// Tries each gap of `own_log` until `deadline`, and returns whether all are filled.
-async fn fill_gaps_once(filler: &GapFiller<'_>, own_log: LogId, deadline: Instant) -> Result<bool, StoreError> {
+async fn try_fill_each_gap(filler: &GapFiller<'_>, own_log: LogId, deadline: Instant) -> Result<bool, StoreError> {
     let mut is_complete = true;
     // The newest leaves first, because the start mostly reads those.
     for (log, range) in filler.store.logs.gaps()?.into_iter().rev() {

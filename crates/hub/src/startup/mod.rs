@@ -77,19 +77,19 @@ impl HubServices {
         let snapshot = credentials.membership.snapshot();
         succession::adopt_listed_generation(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.load_manifest()?;
-        let store = store::open(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
+        let store = store::open_or_create(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
         // Replay the journal, a separate record of withdrawals and operator actions that survives a restore.
         let accounts_folder = dependencies.backend.national_directory(config);
         let was_restored =
-            replay::attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
+            replay::replay_and_attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
         if was_restored {
             // A restored queue of delayed publishes may hold some that were cancelled since.
             queue::stop_restored_holds(&store)?;
             // The journal may have restored blocks and revocations.
             credentials = HubCredentials::read(data_dir, &*keys, &dependencies.clock)?;
         }
-        policy::reinstate_bundles(&store)?;
+        policy::restore_national_bundles(&store)?;
 
         // Connect to the peers. `server` refuses their requests until it is attached below.
         let server = Arc::new(StoreServer::default());
@@ -110,9 +110,9 @@ impl HubServices {
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
         let unapplied = replay::reapply_restrictions(&services)?;
         ingest::resume_deferred(&services.ingest)?;
-        replay::stop_holds_after_restore(&mut tasks, &services, config)?;
+        replay::detect_restores_and_stop_holds(&mut tasks, &services, config)?;
         server.attach_replicator(services.sync.clone());
-        writer::start(&services.lifecycle, &manifest)?;
+        writer::start_or_request_recovery(&services.lifecycle, &manifest)?;
 
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
@@ -131,7 +131,7 @@ impl HubServices {
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
 
         // Give peers a limited time to report what was withdrawn while this hub was down.
-        catch_up::wait_for_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait)).await;
+        catch_up::await_and_apply_missed_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait)).await;
         Ok(Self { accounts_folder, tasks, ..services })
     }
 
@@ -184,7 +184,7 @@ impl HubServices {
         )?;
         let consortium = credentials.membership.snapshot().consortium();
         let manifest = credentials.data_dir.load_manifest()?;
-        let store = store::open(config, &dependencies.backend, &*dependencies.keys, consortium, &manifest)?;
+        let store = store::open_or_create(config, &dependencies.backend, &*dependencies.keys, consortium, &manifest)?;
 
         let (services, _) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, NetworkHandle::stopped())?;
@@ -211,7 +211,7 @@ impl HubServices {
 }
 
 /// Learns from peers which log this hub writes now, before anything of it is opened.
-pub async fn discover_current_log(
+pub async fn discover_and_record_current_log(
     config: &HubConfig,
     backend: &StorageBackend,
     keys: Arc<dyn KeyStore>,
@@ -222,7 +222,7 @@ pub async fn discover_current_log(
     // Peers that ask are told that this hub is busy.
     let network = credentials.start_network(config, &keys, &clock, Arc::new(StoreServer::default()))?;
     let found =
-        current_log::discover_from_peers(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
+        current_log::discover_and_store_manifest(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
 
     network.task.abort();
     // Wait for the task to end, which frees its port.

@@ -19,7 +19,7 @@ use crate::state::stamp::RestoreDetector;
 use crate::supervisor::Supervisor;
 
 /// Merges the journal into the database and the state directories. Returns whether they had been restored from a backup.
-pub(super) fn attach_journal(
+pub(super) fn replay_and_attach_journal(
     config: &HubConfig,
     data_dir: &DataDir,
     accounts_folder: &StateDirectory,
@@ -41,14 +41,14 @@ pub(super) fn reapply_restrictions(services: &HubServices) -> Result<Vec<String>
     erasures::apply_new_erasures(log)?;
     rebuild::rebuild_first_pages(lifecycle);
 
-    let unapplied = withdrawals.hide_unapplied()?;
+    let unapplied = withdrawals.hide_copies_of_unapplied_requests()?;
     withdrawals.hide_superseded();
-    subjects.apply_ledger();
+    subjects.reapply_pending_erasures();
     Ok(unapplied)
 }
 
 /// Stops the publishes on hold if the database was restored, because they may have been cancelled after its backup.
-pub(super) fn stop_holds_after_restore(
+pub(super) fn detect_restores_and_stop_holds(
     tasks: &mut Supervisor,
     services: &HubServices,
     config: &HubConfig,

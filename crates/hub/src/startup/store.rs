@@ -19,7 +19,7 @@ use crate::state::data_dir::wrapping_key_name;
 ///
 /// Data keys encrypt the stored content, and are themselves encrypted (wrapped) by a key on the HSM token `keys`.
 /// `manifest` identifies this hub and its log.
-pub(super) fn open(
+pub(super) fn open_or_create(
     config: &HubConfig,
     backend: &StorageBackend,
     keys: &dyn KeyStore,

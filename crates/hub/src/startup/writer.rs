@@ -26,7 +26,7 @@ use crate::log::status::LogStatus;
 use crate::membership::Membership;
 use crate::policy;
 
-/// Builds the writer of this hub's log with the keys that the roster lists for it. It stays paused until [`start`].
+/// Builds the writer of this hub's log with the keys that the roster lists for it. It stays paused until [`start_or_request_recovery`].
 ///
 /// The writer appends entries to the log and signs it. Peers accept only the keys in the roster, the signed member
 /// list, so this fails if the roster lacks the log, or has no current keys for a log that is still open.
@@ -82,9 +82,9 @@ fn build_writer_timing(config: &HubConfig) -> WriterTiming {
 }
 
 /// Starts the log writer, unless the log has to be recovered from peers first, or waits for its next generation.
-pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+pub(super) fn start_or_request_recovery(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let previous_generation = manifest.value().prologue.as_ref();
-    mark_log_if_lost(lifecycle, previous_generation)?;
+    mark_log_begun_or_lost(lifecycle, previous_generation)?;
 
     if pull::is_recovery_needed(lifecycle)? {
         // The recovery task resumes the writer when the log is complete.
@@ -107,13 +107,13 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
 }
 
 /// Marks the log as lost if the database has no head of it, although the data directory remembers that it has begun.
-fn mark_log_if_lost(
+fn mark_log_begun_or_lost(
     lifecycle: &LifecycleService,
     previous_generation: Option<&PreviousGeneration>,
 ) -> Result<(), StartError> {
     if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
-    } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
+    } else if lifecycle.log.data_dir.has_log_begun(&lifecycle.log.origin)? {
         // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
         if let Some(previous) = previous_generation
             && !matches!(pull::is_recovery_needed(lifecycle), Ok(true))

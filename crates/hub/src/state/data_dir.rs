@@ -133,21 +133,21 @@ impl DataDir {
     }
 
     /// Whether the roster from the welcome bundle is still unconfirmed.
-    pub(crate) fn awaits_first_contact(&self) -> Result<bool, DataDirError> {
+    pub(crate) fn is_roster_unconfirmed(&self) -> Result<bool, DataDirError> {
         self.roster.has_file(FIRST_CONTACT)
     }
 
-    pub(crate) fn begin_first_contact(&self) -> Result<(), DataDirError> {
+    pub(crate) fn mark_roster_unconfirmed(&self) -> Result<(), DataDirError> {
         self.roster.write(FIRST_CONTACT, b"")
     }
 
-    pub(crate) fn end_first_contact(&self) -> Result<(), DataDirError> {
+    pub(crate) fn mark_roster_confirmed(&self) -> Result<(), DataDirError> {
         self.roster.remove(FIRST_CONTACT)
     }
 
     /// Officers' suspensions that were accepted, not yet verified again.
     pub fn load_suspensions(&self) -> Result<Vec<SignedSuspension>, DataDirError> {
-        Ok(self.roster.decode(SUSPENSIONS, SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
+        Ok(self.roster.read_and_decode(SUSPENSIONS, SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
     pub(crate) fn set_suspensions(&self, suspensions: &Vec<SignedSuspension>) -> Result<(), DataDirError> {
@@ -175,7 +175,7 @@ impl DataDir {
 
     /// The operators' blocks and emergency stop.
     pub fn load_operator_restrictions(&self) -> Result<OperatorRestrictions, DataDirError> {
-        Ok(self.roster.decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
+        Ok(self.roster.read_and_decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
     }
 
     pub(crate) fn set_operator_restrictions(&self, brake: &OperatorRestrictions) -> Result<(), DataDirError> {
@@ -184,7 +184,7 @@ impl DataDir {
 
     /// The request to leave the consortium, if there is one.
     pub fn load_leave_decision(&self) -> Result<Option<LeaveDecision>, DataDirError> {
-        self.roster.decode(LEAVING, LEAVING_BYTES_MAX)
+        self.roster.read_and_decode(LEAVING, LEAVING_BYTES_MAX)
     }
 
     /// Stores the request to leave the consortium.
@@ -220,8 +220,8 @@ impl DataDir {
     }
 
     /// The public recovery key of the last enrolment request. `None` before the first, and for requests older than 0.4.0.
-    pub fn requested_recovery_key(&self) -> Result<Option<EncryptionPublicKey>, DataDirError> {
-        self.keys.decode(RECOVERY_KEY, STATEMENT_BYTES_MAX)
+    pub fn load_requested_recovery_key(&self) -> Result<Option<EncryptionPublicKey>, DataDirError> {
+        self.keys.read_and_decode(RECOVERY_KEY, STATEMENT_BYTES_MAX)
     }
 
     /// Remembers the public recovery key, whose file is about to go offline.
@@ -252,10 +252,10 @@ impl DataDir {
 
     /// Whether a next log generation was asked for that the officers have not listed.
     pub(crate) fn awaits_next_generation(&self) -> Result<bool, DataDirError> {
-        Ok(!self.next_manifest_names()?.is_empty())
+        Ok(!self.list_next_manifest_names()?.is_empty())
     }
 
-    fn next_manifest_names(&self) -> Result<Vec<String>, DataDirError> {
+    fn list_next_manifest_names(&self) -> Result<Vec<String>, DataDirError> {
         let mut names = self.keys.list_file_names()?;
         names.retain(|name| name.starts_with(NEXT_MANIFEST) && name.ends_with(".cbor"));
         Ok(names)
@@ -272,18 +272,18 @@ impl DataDir {
 
         // The other requests are obsolete. Delete the adopted one last, so that these steps are repeated after a crash.
         let adopted = next_manifest_name(&LogManifest::log_id(next));
-        let others = self.next_manifest_names()?.into_iter().filter(|name| *name != adopted);
+        let others = self.list_next_manifest_names()?.into_iter().filter(|name| *name != adopted);
         others.chain([adopted.clone()]).try_for_each(|name| self.keys.remove(&name))
     }
 
     /// Whether this log generation was ever signed. If so, an empty database has lost it.
-    pub(crate) fn log_has_begun(&self, origin: &Origin) -> Result<bool, DataDirError> {
+    pub(crate) fn has_log_begun(&self, origin: &Origin) -> Result<bool, DataDirError> {
         self.keys.has_file(&log_begun_marker_name(origin))
     }
 
     /// Notes that a log generation has its first signature.
     pub fn mark_log_begun(&self, origin: &Origin) -> Result<(), DataDirError> {
-        if self.log_has_begun(origin)? { Ok(()) } else { self.keys.write(&log_begun_marker_name(origin), b"") }
+        if self.has_log_begun(origin)? { Ok(()) } else { self.keys.write(&log_begun_marker_name(origin), b"") }
     }
 }
 

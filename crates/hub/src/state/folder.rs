@@ -85,7 +85,7 @@ impl StateDirectory {
         }
     }
 
-    pub(super) fn decode<T>(&self, name: &str, bytes_max: usize) -> Result<Option<T>, DataDirError>
+    pub(super) fn read_and_decode<T>(&self, name: &str, bytes_max: usize) -> Result<Option<T>, DataDirError>
     where
         T: Encode<()> + for<'b> Decode<'b, ()>,
     {
@@ -93,10 +93,10 @@ impl StateDirectory {
     }
 
     /// Reads what [`StateDirectory::write_secret`] wrote. `None` if it is missing, or was encrypted under data keys that are lost.
-    pub fn read_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
+    pub fn read_and_migrate_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         let row = format!("{SECRET_ROWS}{name}");
         let (secret, is_file) = match (self.read_optional(name, bytes_max)?, &self.store) {
-            (None, Some(store)) => (store.cursors.cursor(&row).map_err(self.store_error_for(name))?, false),
+            (None, Some(store)) => (store.cursors.cursor(&row).map_err(self.make_store_error_mapper(name))?, false),
             (None, None) => (None, false),
             (content, _) => (content, true),
         };
@@ -115,15 +115,15 @@ impl StateDirectory {
         let Some(store) = &self.store else { return self.write(name, secret) };
         let row = format!("{SECRET_ROWS}{name}");
         if self.is_in_postgres() {
-            store.cursors.set_cursor(&row, secret).map_err(self.store_error_for(name))?;
+            store.cursors.set_cursor(&row, secret).map_err(self.make_store_error_mapper(name))?;
             return self.remove(name);
         }
 
         self.write(name, secret)?;
-        store.cursors.change_cursors([(row, None)]).map_err(self.store_error_for(name))
+        store.cursors.change_cursors([(row, None)]).map_err(self.make_store_error_mapper(name))
     }
 
-    fn store_error_for(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {
+    fn make_store_error_mapper(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {
         let path = self.path(name);
         move |error| DataDirError::Io { path, source: std::io::Error::other(error) }
     }

@@ -33,7 +33,7 @@ impl StandbyKeySync {
         let Some(stamp) = RestoreDetector::from_backend(backend, config) else { return Ok(None) };
         let local = SoftwareKeys::new(config);
         let folder = snapshot_directory(backend, config);
-        let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
+        let stored = folder.read_and_decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
 
         // File times are unreliable, since copying renews them. Only after a token change or a restore can this disk be newer.
         let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
@@ -44,13 +44,13 @@ impl StandbyKeySync {
     }
 
     /// Deletes the snapshot because this disk has or will get newer keys. If the snapshot is newer, its keys are restored first.
-    pub fn discard_snapshot(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
+    pub fn restore_and_delete_snapshot(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
         if backend.lease().is_none() {
             return Ok(());
         }
 
         let folder = snapshot_directory(backend, config);
-        if let Some(snapshot) = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)? {
+        if let Some(snapshot) = folder.read_and_decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)? {
             SoftwareKeys::new(config).restore(&snapshot)?;
         }
         folder.remove(FILE)

@@ -111,7 +111,7 @@ impl DataDir {
     /// The saved group documents, which stay readable after their encryption keys are destroyed.
     pub(crate) fn load_group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
         let path = self.keys.path(GROUPS);
-        let Some(stored) = self.keys.decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? else {
+        let Some(stored) = self.keys.read_and_decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? else {
             return Ok(Vec::new());
         };
 

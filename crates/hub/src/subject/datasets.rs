@@ -15,7 +15,7 @@ const PAGE: usize = 256;
 
 impl DataSubjectService {
     /// The datasets that are declared as searched by their feature, but that no attached gateway covers.
-    pub fn unattached_datasets(&self) -> Vec<Dataset> {
+    pub fn list_datasets_without_gateway(&self) -> Vec<Dataset> {
         let is_attached =
             |dataset: &Dataset| self.searchable_data_sources().any(|feature| feature.datasets().contains(dataset));
         datasets_declared_as(PersonalDataHandling::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
@@ -29,7 +29,7 @@ impl DataSubjectService {
             return Ok(());
         }
 
-        self.search_items(&self.publisher.suppressions().erased_values(), &mut |item| {
+        self.search_and_erase_selected_items(&self.publisher.suppressions().erased_values(), &mut |item| {
             Ok(!self.is_under_legal_hold(&item)?)
         })?;
         store.keys.purge_deleted_rows()?;
@@ -39,15 +39,15 @@ impl DataSubjectService {
     pub(super) fn is_under_legal_hold(&self, item: &SubjectDataItem) -> Result<bool, StoreError> {
         let object = item.object.as_ref().and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
         let Some(uuid) = object else { return Ok(false) };
-        Ok(self.withdrawals.legal_hold(&uuid)?.is_some())
+        Ok(self.withdrawals.find_legal_hold(&uuid)?.is_some())
     }
 
-    pub(super) fn search_datasets(
+    pub(super) fn search_and_erase_in_datasets(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
-        self.searchable_data_sources().try_for_each(|feature| feature.search(needle, visit))?;
+        self.searchable_data_sources().try_for_each(|feature| feature.search_and_erase_selected(needle, visit))?;
 
         for DatasetDeclaration { name, key, .. } in
             datasets_declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
@@ -61,7 +61,7 @@ impl DataSubjectService {
     }
 
     /// Names the datasets that keep the value, and those that were not searched.
-    pub(super) fn report_datasets(
+    pub(super) fn report_kept_and_unsearched_datasets(
         &self,
         needle: &SubjectValueMatcher,
         findings: &mut SubjectSearchResults,
@@ -78,7 +78,7 @@ impl DataSubjectService {
             }
         }
 
-        findings.unseen.extend(self.unattached_datasets().iter().map(|dataset| dataset.declaration().name.to_owned()));
+        findings.unseen.extend(self.list_datasets_without_gateway().iter().map(|dataset| dataset.declaration().name.to_owned()));
         Ok(())
     }
 

@@ -32,14 +32,14 @@ impl DataSubjectService {
         let mut changed = self.publisher.catalog().subscribe();
         loop {
             let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
-            cresset_tasks::block_in_place(|| self.apply_ledger());
+            cresset_tasks::block_in_place(|| self.reapply_pending_erasures());
             tokio::time::sleep(GATHER_PAUSE).await;
         }
     }
 
     /// Erases a value from the objects that arrived while the operator read the plan.
     pub(super) fn erase_arrivals_since_search(&self, value: &str) -> Result<(), ServiceError> {
-        let key = self.search_value_digest(value);
+        let key = self.hash_searched_value(value);
         let Some(after) = self.searches.get(&key) else { return Ok(()) };
 
         let end = self.publisher.catalog().feed_head()?;

@@ -20,7 +20,7 @@ use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest};
 const REPLACEMENT_BYTES_MAX: usize = 2_048;
 
 impl RemainderAction {
-    pub(super) fn check(&self, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
+    pub(super) fn validate_replacement(&self, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
         match self {
             Self::Replace(replacement)
                 if replacement.trim().is_empty() || replacement.len() > REPLACEMENT_BYTES_MAX =>
@@ -43,12 +43,12 @@ impl DataSubjectService {
     ///
     /// The value is personal data, such as an address. A request with a replacement is a correction. Suppressing a
     /// value keeps it from entering the hub again.
-    pub fn erase(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
+    pub fn erase_or_correct_value(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
         // Validate the value, the reason and the object ids first. `rest` says what becomes of the remainder of
         // each affected object.
         let needle = SubjectValueMatcher::new(&request.value)?;
-        request.rest.check(&needle)?;
-        check_reason(&request.reason, &needle)?;
+        request.rest.validate_replacement(&needle)?;
+        check_reason_omits_value(&request.reason, &needle)?;
         let objects = parse_object_ids(request)?;
 
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
@@ -92,7 +92,7 @@ impl DataSubjectService {
 
         // Search again. The search erases each item for which this closure returns `true`.
         let chosen: BTreeSet<_> = items.iter().map(SubjectDataItem::key).collect();
-        self.search_items(needle, &mut |item| {
+        self.search_and_erase_selected_items(needle, &mut |item| {
             if !chosen.contains(&item.key()) {
                 return Ok(false);
             }
@@ -114,7 +114,7 @@ impl DataSubjectService {
 
     /// Lets an erased or corrected value be published and received again.
     pub fn allow_value(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
-        check_reason(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
+        check_reason_omits_value(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
         match self.publisher.suppressions().allow_value(&request.value)? {
             true => Ok(()),
             false => Err(ServiceError::not_found_with_message("this value was not erased or corrected here")
@@ -141,7 +141,7 @@ impl DataSubjectService {
         // Find the versions that contain the value, and separate this hub's own from received ones.
         let mut unreadable_copies = 0;
         let hits = self.find_matching_versions(uuid, needle, &mut unreadable_copies)?;
-        let is_served = self.is_served(uuid, &hits)?;
+        let is_served = self.is_any_match_served(uuid, &hits)?;
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());
 
@@ -199,7 +199,7 @@ impl DataSubjectService {
             self.withdrawals.hide_version(copy)?;
         }
 
-        let outcomes = self.withdrawals.destroy(&copies, EraseCause::DataSubject)?;
+        let outcomes = self.withdrawals.destroy_unless_held(&copies, EraseCause::DataSubject)?;
         for (copy, outcome) in copies.iter().zip(outcomes) {
             erased.record_destruction(copy, outcome);
         }
@@ -231,14 +231,14 @@ impl DataSubjectService {
         uuid: &ObjectUuid,
         found_in: ObjectVersion,
     ) -> Result<ObjectVersion, ServiceError> {
-        let versions = self.publisher.catalog().versions(uuid)?;
+        let versions = self.publisher.catalog().load_version_history(uuid)?;
         let later = versions.iter().skip_while(|record| record.object.version <= found_in);
         let last_lost = later.take_while(|record| record.is_content_lost()).last();
         Ok(last_lost.map_or(found_in, |record| record.object.version))
     }
 
     /// Whether the rest of an object is published as this hub's site declaration, which cannot be made from a document.
-    pub(super) fn redeclares_sites(&self, uuid: &ObjectUuid, rest: &RemainderAction) -> bool {
+    pub(super) fn should_republish_site_declaration(&self, uuid: &ObjectUuid, rest: &RemainderAction) -> bool {
         matches!(rest, RemainderAction::Republish)
             && self.publisher.benign().own_declaration().is_some_and(|own| own.record.object.uuid == *uuid)
     }
@@ -252,7 +252,7 @@ impl DataSubjectService {
         user: u32,
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
-        if self.redeclares_sites(uuid, rest) {
+        if self.should_republish_site_declaration(uuid, rest) {
             erased.shared_with = self.sites.retract_matching_sites(needle)?;
             let declaration = self.publisher.benign().own_declaration();
             erased.republished = declaration.map(|own| (uuid.hyphenated(), own.record.object.version.0));
@@ -343,7 +343,7 @@ fn extract_refusal_message(result: Result<(), ServiceError>) -> Result<Option<St
     }
 }
 
-fn check_reason(reason: &str, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
+fn check_reason_omits_value(reason: &str, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
     match needle.is_in_text(reason) {
         true => Err(ServiceError::usage_error("the reason is recorded permanently, and must not contain the value")
             .with_hint("give the number of the request instead")),

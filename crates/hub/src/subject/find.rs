@@ -73,7 +73,7 @@ impl DataSubjectService {
         let needle = SubjectValueMatcher::new(&request.value)?;
         let store = self.publisher.store();
         let started = Instant::now();
-        request.rest.check(&needle)?;
+        request.rest.validate_replacement(&needle)?;
 
         let mut findings = SubjectSearchResults::default();
         let from = match &request.from {
@@ -83,7 +83,7 @@ impl DataSubjectService {
             None => {
                 // This is the first step. Note the current end of the change feed, because an erasure that follows
                 // also has to cover what arrives from now on.
-                self.searches.insert(self.search_value_digest(&request.value), self.publisher.catalog().feed_head()?);
+                self.searches.insert(self.hash_searched_value(&request.value), self.publisher.catalog().feed_head()?);
 
                 // Count the objects for the progress display, and start at the lowest UUID.
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
@@ -140,14 +140,14 @@ impl DataSubjectService {
         needle: &SubjectValueMatcher,
         findings: &mut SubjectSearchResults,
     ) -> Result<(), ServiceError> {
-        self.search_items(needle, &mut |item| {
+        self.search_and_erase_selected_items(needle, &mut |item| {
             findings.items.push(item);
 
             // Only list the item; `true` would erase it.
             Ok(false)
         })?;
         findings.unseen = UNSEEN.map(str::to_owned).into();
-        self.report_datasets(needle, findings)?;
+        self.report_kept_and_unsearched_datasets(needle, findings)?;
         findings.unseen.extend(self.describe_unsearched_attachments()?);
         Ok(())
     }
@@ -187,7 +187,7 @@ impl DataSubjectService {
         Ok(hits)
     }
 
-    pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[MatchingVersion]) -> Result<bool, ServiceError> {
+    pub(super) fn is_any_match_served(&self, uuid: &ObjectUuid, hits: &[MatchingVersion]) -> Result<bool, ServiceError> {
         let current = self.publisher.catalog().current_version(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }
@@ -217,9 +217,9 @@ impl DataSubjectService {
             origin: format_hub_name(&snapshot, &record.origin),
             own: record.origin == publisher.me(),
             versions: hits.iter().map(|hit| hit.record.object.version.0).collect(),
-            served: self.is_served(&uuid, hits)?,
+            served: self.is_any_match_served(&uuid, hits)?,
             places: hits.iter().flat_map(|hit| hit.places.iter().cloned()).collect(),
-            legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
+            legal_hold: self.withdrawals.find_legal_hold(&uuid)?.map(|hold| hold.ground),
             ..SubjectObjectMatch::default()
         };
 
@@ -268,7 +268,7 @@ impl DataSubjectService {
         rest: &RemainderAction,
         found: &mut SubjectObjectMatch,
     ) -> Result<(), ServiceError> {
-        if found.own && found.served && !self.redeclares_sites(uuid, rest) {
+        if found.own && found.served && !self.should_republish_site_declaration(uuid, rest) {
             found.obstacle = self.prepare_next_version(uuid, needle, rest).err().map(|error| error.message);
         }
         if !found.own && found.served && !matches!(rest, RemainderAction::Replace(_)) {
@@ -296,7 +296,7 @@ impl DataSubjectService {
                 Some(release) if !is_imported => release,
                 // Without the record of who got which unit, name too many rather than too few.
                 _ => {
-                    hubs.extend(self.withdrawals.recipients(uuid)?);
+                    hubs.extend(self.withdrawals.list_recipient_hubs(uuid)?);
                     continue;
                 }
             };

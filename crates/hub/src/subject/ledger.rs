@@ -14,7 +14,7 @@ use crate::withdrawal::{DestructionOutcome, is_withdrawn};
 
 impl DataSubjectService {
     /// Finishes an interrupted erasure, and erases the listed versions that are in the store.
-    pub(crate) fn apply_ledger(&self) {
+    pub(crate) fn reapply_pending_erasures(&self) {
         let finished = self.finish_interrupted_replacement(&mut self.ledger.erasing.lock());
         if let Err(error) = finished {
             tracing::warn!(%error, "an interrupted erasure is not finished yet");

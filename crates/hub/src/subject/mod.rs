@@ -41,13 +41,13 @@ const SEARCHES_MAX: u64 = 1_024;
 
 /// Searches and erases the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {
-    /// The datasets that [`Self::search`] covers.
+    /// The datasets that [`Self::search_and_erase_selected`] covers.
     fn datasets(&self) -> &'static [Dataset] {
         &[]
     }
 
     /// Visits every item that contains the value, and erases those for which `visit` returns `true`.
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError>;
+    fn search_and_erase_selected(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError>;
 
     /// The recorded recipients of an object through this gateway.
     fn recipients(&self, _object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
@@ -85,13 +85,13 @@ impl DataSubjectService {
         Self { gateways, ..self.clone() }
     }
 
-    fn search_value_digest(&self, value: &str) -> u64 {
+    fn hash_searched_value(&self, value: &str) -> u64 {
         self.publisher.suppressions().key.digest("search", value.as_bytes())
     }
 
     /// Searches everything but stored objects, and erases the items for which `visit` returns `true`.
-    fn search_items(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected_items(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         queues::search_and_erase_selected(&self.publisher, needle, visit)?;
-        self.search_datasets(needle, visit)
+        self.search_and_erase_in_datasets(needle, visit)
     }
 }

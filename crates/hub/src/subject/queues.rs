@@ -8,7 +8,7 @@ use cresset_provenance::queues::{Queue, QueueNumber};
 use zeroize::Zeroizing;
 
 use super::{SubjectDataItem, SubjectValueMatcher};
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, is_wholly_about_subject};
@@ -57,7 +57,7 @@ fn search_and_redact_held_publishes(
             // Queue the redacted document before cancelling, so that a failure loses nothing. The original cannot
             // go out meanwhile, because the hub refuses erased values.
             if let Some((plan, redacted)) = rest {
-                requeue::replace_held_document(publisher, &held, &plan, redacted)?;
+                requeue::enqueue_replacement_for_held_document(publisher, &held, &plan, redacted)?;
             }
             queue::cancel(publisher, number)?;
         }
@@ -129,7 +129,7 @@ fn build_redacted_case_document(
     needle: &SubjectValueMatcher,
 ) -> Result<Option<Vec<u8>>, ServiceError> {
     // If the version is already stored as an object, the erasure request decides whether its rest is republished.
-    let versions = own_versions(publisher.catalog(), &case.uuid)?;
+    let versions = load_own_versions(publisher.catalog(), &case.uuid)?;
     if versions.iter().any(|record| record.object.version >= case.version) {
         return Ok(None);
     }

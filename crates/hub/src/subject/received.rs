@@ -17,7 +17,7 @@ use super::{DataSubjectService, SubjectValueMatcher};
 use crate::catalog::ownership::is_redacted_here;
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
-use crate::publish::erasure::redaction::{RedactedView, has_value};
+use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
 use crate::withdrawal::DestructionOutcome;
 
 /// The name of the stash that holds a redacted copy's record, share and payload.
@@ -60,14 +60,14 @@ impl DataSubjectService {
 
         // Open the copy, and try to build a version without the value.
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
-        let is_hit = |view: &VerifiedView| has_value(&catalog.formats, view, needle);
+        let is_hit = |view: &VerifiedView| contains_matching_value(&catalog.formats, view, needle);
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
         let rest = self.build_redacted_copy(&record, &view, needle)?;
 
         self.add_to_ledger_if_needed(object, trigger)?;
 
         // If no redacted version could be built, the whole copy goes.
-        let Some(rest) = rest else { return self.erase_whole(record).map(Some) };
+        let Some(rest) = rest else { return self.erase_entire_copy(record).map(Some) };
 
         // No peer can resend the redacted copy, so save it aside before the original is destroyed. If either step
         // fails, the flag stays set for the next call.
@@ -81,14 +81,14 @@ impl DataSubjectService {
     /// Lists an erasure in the ledger, so that it is repeated after a restore, or when a legal hold ends.
     fn add_to_ledger_if_needed(&self, object: &ObjectRef, trigger: ErasureTrigger) -> Result<(), ServiceError> {
         // Without a hold, an automatic erasure needs no entry: arrivals are screened again after a restore.
-        if trigger == ErasureTrigger::Operator || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
+        if trigger == ErasureTrigger::Operator || self.withdrawals.find_legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(ServiceError::internal)?;
         }
         Ok(())
     }
 
     /// Destroys a copy of which nothing can stay.
-    fn erase_whole(&self, mut record: ObjectRecord) -> Result<CopyErasureOutcome, ServiceError> {
+    fn erase_entire_copy(&self, mut record: ObjectRecord) -> Result<CopyErasureOutcome, ServiceError> {
         if record.standing != ObjectStatus::Admitted || !self.has_fuller_copy(&record)? {
             return Ok(CopyErasureOutcome::Whole(self.destroy_copy(&record)?));
         }
@@ -143,7 +143,7 @@ impl DataSubjectService {
         rest: &RedactedView,
     ) -> Result<CopyErasureOutcome, ServiceError> {
         let store = self.publisher.store();
-        let copy = rest.to_object(self.publisher.catalog(), record)?;
+        let copy = rest.write_replacement_object(self.publisher.catalog(), record)?;
         let destruction = match store.objects.object(&record.object)? {
             Some(stored) => self.destroy_copy(&stored)?,
             None => DestructionOutcome::Destroyed,
@@ -158,7 +158,7 @@ impl DataSubjectService {
     pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
         // This also closes the review case of a held version.
         self.withdrawals.hide_version(record)?;
-        let outcome = self.withdrawals.destroy(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
+        let outcome = self.withdrawals.destroy_unless_held(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
         Ok(outcome.unwrap_or(DestructionOutcome::Destroyed))
     }
 
@@ -172,7 +172,7 @@ impl DataSubjectService {
         let catalog = self.publisher.catalog();
         let uuid = &record.object.uuid;
         if record.standing != ObjectStatus::Admitted
-            || self.withdrawals.legal_hold(uuid)?.is_some()
+            || self.withdrawals.find_legal_hold(uuid)?.is_some()
             || self.was_pulled(uuid)?
         {
             return Ok(None);

@@ -143,7 +143,7 @@ fn erase(hub: &HubServices, value: &str) -> ErasureReport {
         objects,
         items,
     };
-    block_in_place(|| hub.subjects.erase(&request, 1_001)).unwrap()
+    block_in_place(|| hub.subjects.erase_or_correct_value(&request, 1_001)).unwrap()
 }
 
 fn withdraw(hub: &HubServices, uuid: ObjectUuid, class: Class) {
@@ -339,7 +339,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
                 _ => drop(subjects.destroy_copy(&record).unwrap()),
             }
         });
-        block_in_place(|| subjects.apply_ledger());
+        block_in_place(|| subjects.reapply_pending_erasures());
         let rest = served(&peer, &uuid);
         assert!(rest.matches("source.ip").count() == 9 && !needle.is_in_text(&rest), "{steps}: {rest}");
         assert_eq!(peer.log.store.cursors.cursor("subject/rest").unwrap(), None);
@@ -352,7 +352,7 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
     let uuid = publish(&hub.services, "intelmq", &batch(10, "nothing")).await;
     replicate(&hub.services, &peer);
     erase(&peer, "203.0.113.7");
-    block_in_place(|| peer.subjects.apply_ledger());
+    block_in_place(|| peer.subjects.reapply_pending_erasures());
     let object = peer.catalog.current_version(&uuid).unwrap().live().unwrap().object;
     let is_kept = || {
         peer.log
@@ -366,10 +366,10 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
 
     peer.withdrawals.place_hold(uuid, "a court order").unwrap();
     assert_eq!(erase(&peer, "203.0.113.8").objects[0].legal_hold.as_deref(), Some("a court order"));
-    block_in_place(|| peer.subjects.apply_ledger());
+    block_in_place(|| peer.subjects.reapply_pending_erasures());
     assert!(is_kept() && served(&peer, &uuid).is_empty());
     peer.withdrawals.release_hold(&uuid).unwrap();
-    block_in_place(|| peer.subjects.apply_ledger());
+    block_in_place(|| peer.subjects.reapply_pending_erasures());
     assert!(!is_kept());
 }
 
@@ -496,7 +496,7 @@ async fn an_object_with_an_erased_value_in_its_title_is_refused_with_its_envelop
     assert!(peer.log.store.catalog.object_records(&uuid).unwrap().is_empty());
     assert_eq!(peer.ingest.not_accepted.counts_by_code()["policy"], 1);
     let record = hub.services.catalog.current_version(&uuid).unwrap().live().unwrap();
-    let envelope = hub.services.catalog.views_of_copy(&record).unwrap()[0].envelope.unwrap();
+    let envelope = hub.services.catalog.load_views_of_copy(&record).unwrap()[0].envelope.unwrap();
     assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
 
@@ -507,7 +507,7 @@ async fn an_object_that_arrives_between_plan_and_erasure_loses_the_value() {
     let uuid = publish(&hub.services, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
     replicate(&hub.services, &peer);
     let request = serde_json::from_value(json!({ "value": NAME, "reason": "request 7" })).unwrap();
-    block_in_place(|| peer.subjects.erase(&request, 1_001)).unwrap();
+    block_in_place(|| peer.subjects.erase_or_correct_value(&request, 1_001)).unwrap();
     let rest = served(&peer, &uuid);
     assert!(rest.contains("kept-2") && !rest.contains("Canary"), "{rest}");
 }
@@ -582,7 +582,7 @@ async fn erasing_a_declared_site_keeps_the_other_sites() {
         // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
         (0..2).for_each(|_| replicate(&owner, &hub.services));
         hub.services.publisher.benign().reload_if_changed().unwrap();
-        hub.services.publisher.benign().declared_sites().remove(0).guarded
+        hub.services.publisher.benign().list_declared_sites().remove(0).guarded
     };
     owner.sites.declare(&["bank.example".into(), SITE.into()]).unwrap();
     assert_eq!(guarded_at_peer(), ["bank.example", SITE]);

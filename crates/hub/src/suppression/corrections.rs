@@ -19,7 +19,7 @@ use super::entry::{
 };
 use super::key::KeyedDigest;
 use crate::catalog::{Cursor, VERSION_STEP};
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 
 const CHANGES_PAGE: usize = 1_024;
 /// The leaves between a withdrawn version and its correction that are searched for a missed version.
@@ -67,7 +67,7 @@ impl SuppressionService {
     }
 
     fn record_object_corrections(&self, object: &ObjectUuid) -> Result<(), StoreError> {
-        let stored = self.catalog.versions(object)?;
+        let stored = self.catalog.load_version_history(object)?;
         let prefix = object_entry_prefix(object);
         let list = self.list.read();
         let mut withdrawn: Vec<_> =
@@ -84,7 +84,7 @@ impl SuppressionService {
         }
 
         drop(list);
-        self.store_entries(changes)
+        self.store_entries_and_evict(changes)
     }
 
     /// Finds the correction of a version that was withdrawn for personal data (`newest`): the first readable later
@@ -112,7 +112,7 @@ impl SuppressionService {
             // between.
             let digests = self.digest_units(&record.format, view.units());
             let is_direct = self.follows_directly(newest, &record.object, stored)?;
-            return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, is_direct, digests }));
+            return Ok(Some(Successor { record, is_edition: self.catalog.is_feed_edition(record)?, is_direct, digests }));
         }
         Ok(None)
     }
@@ -140,11 +140,11 @@ impl SuppressionService {
         let previous = copies.filter(|copy| copy.version < next.version).max_by_key(|copy| (copy.version, copy.index));
         let Some(previous) = previous.filter(|copy| copy.version == withdrawn.version) else { return Ok(false) };
 
-        Ok(withdrawn.is_own || self.knows_releases_between(previous, next)?)
+        Ok(withdrawn.is_own || self.has_opened_all_releases_between(previous, next)?)
     }
 
     /// Whether this hub has opened a view of every release that the origin announced between two copies.
-    fn knows_releases_between(&self, first: &ObjectRef, last: &ObjectRef) -> Result<bool, StoreError> {
+    fn has_opened_all_releases_between(&self, first: &ObjectRef, last: &ObjectRef) -> Result<bool, StoreError> {
         let distance = last.index.0.checked_sub(first.index.0);
         if first.log != last.log || distance.is_none_or(|leaves| leaves > LEAVES_BETWEEN_MAX) {
             return Ok(false);
@@ -152,12 +152,12 @@ impl SuppressionService {
 
         match self.catalog.store.logs.entries(&first.log, first.index.0..last.index.0) {
             Err(StoreError::Gap { .. }) => Ok(false),
-            entries => self.knows_releases_in(first, &entries?),
+            entries => self.has_opened_all_releases_in(first, &entries?),
         }
     }
 
     /// Whether this hub has opened a view of each release that ends within `entries`, which begin at the copy `first`.
-    fn knows_releases_in(&self, first: &ObjectRef, entries: &[Entry]) -> Result<bool, StoreError> {
+    fn has_opened_all_releases_in(&self, first: &ObjectRef, entries: &[Entry]) -> Result<bool, StoreError> {
         let store = &self.catalog.store;
 
         // The views of one release are adjacent, apart from their key grants.
@@ -168,7 +168,7 @@ impl SuppressionService {
                 LeafKind::KeyGrant => {}
                 LeafKind::Publish => {
                     run_has_views = true;
-                    run_is_known = run_is_known || version_at(store, &first.log, index)?.is_some();
+                    run_is_known = run_is_known || find_version_at_leaf(store, &first.log, index)?.is_some();
                 }
 
                 // Any other leaf ends the run of one release.
@@ -206,7 +206,7 @@ impl Successor<'_> {
             let correction = Correction {
                 version: self.record.object.version,
                 units: self.record.units,
-                left_out: if is_listed_elsewhere { Vec::new() } else { self.find_left_out(entry) },
+                left_out: if is_listed_elsewhere { Vec::new() } else { self.find_omitted_digests(entry) },
                 is_exact: is_exact && is_newest,
             };
             compared.push(WithdrawnVersionDigests { correction: Some(correction), ..entry.clone() });
@@ -215,7 +215,7 @@ impl Successor<'_> {
     }
 
     /// The sorted digests that this version no longer has. Any of them may have been the reason for the withdrawal.
-    fn find_left_out(&self, withdrawn: &WithdrawnVersionDigests) -> Vec<KeyedDigest> {
+    fn find_omitted_digests(&self, withdrawn: &WithdrawnVersionDigests) -> Vec<KeyedDigest> {
         let left_out = withdrawn.indexed_digests().filter(|digest| !self.digests.contains(digest));
         BTreeSet::from_iter(left_out).into_iter().collect()
     }

@@ -63,7 +63,7 @@ impl ScreenedObject<'_> {
     }
 
     /// Whether this is a feed, and something else was withdrawn for personal data.
-    pub(super) fn is_other_feed(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+    pub(super) fn is_feed_unrelated_to_erasure(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
         self.is_edition && !self.is_same_object(withdrawn) && withdrawn.is_personal_data_withdrawal()
     }
 
@@ -79,7 +79,7 @@ impl ScreenedObject<'_> {
         }
 
         let is_comparable = withdrawn.is_personal_data_withdrawal() || !self.has_source_version;
-        self.is_same_object(withdrawn) || (shared > 0 && is_comparable && !self.is_other_feed(withdrawn))
+        self.is_same_object(withdrawn) || (shared > 0 && is_comparable && !self.is_feed_unrelated_to_erasure(withdrawn))
     }
 }
 

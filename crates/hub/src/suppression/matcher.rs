@@ -128,7 +128,7 @@ impl SubjectValueMatcher {
     pub fn is_in_document(&self, document: &[u8]) -> bool {
         let document = String::from_utf8_lossy(document);
         self.is_in_text(&document)
-            || json_strings(&document).any(|token| match token.contains('\\') {
+            || split_quoted_spans(&document).any(|token| match token.contains('\\') {
                 true => serde_json::from_str(token).is_ok_and(|text: String| self.is_in_content(&text)),
                 false => decode_variants(token.trim_matches('"')).iter().any(|text| self.is_in_text(text)),
             })
@@ -290,7 +290,7 @@ fn decode_variants(text: &str) -> Vec<String> {
 }
 
 /// Every span between two quotes, inclusive. Spans between JSON strings count too, since binary data may precede the JSON.
-fn json_strings(mut rest: &str) -> impl Iterator<Item = &str> {
+fn split_quoted_spans(mut rest: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         rest = rest.get(rest.find('"')?..)?;
         let mut is_escaped = false;

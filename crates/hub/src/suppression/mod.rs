@@ -38,7 +38,7 @@ pub(crate) use key::SuppressionKey;
 pub use matcher::SubjectValueMatcher;
 pub(crate) use screening::ScreeningContext;
 pub use screening::SuppressionScreener;
-pub(crate) use withdrawn::pending_rows;
+pub(crate) use withdrawn::build_pending_rows;
 
 const ENTRY: &str = "suppression/entry/";
 /// A row that exists while a restored database may have values that were erased after its backup.
@@ -130,7 +130,7 @@ impl SuppressionService {
         if self.list.read().get(&name).is_some_and(is_known) {
             return Ok(());
         }
-        Ok(self.store_entries(vec![(name, content)])?)
+        Ok(self.store_entries_and_evict(vec![(name, content)])?)
     }
 
     /// Lets an erased or corrected value be published again; `false` if it is not on the list.
@@ -142,12 +142,12 @@ impl SuppressionService {
 
     /// Lets the content of an object's withdrawn versions be published again; `false` if none is on the list.
     pub fn allow_object(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
-        self.process_pending()?;
+        self.record_pending_withdrawals_and_corrections()?;
         let _only_one = self.catching_up.lock();
         self.allow_entries(&object_entry_prefix(object))
     }
 
-    pub(crate) fn is_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
+    pub(crate) fn is_republication_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
         let name = version_entry_name(object, version);
         self.list.read().get(&name).is_some_and(|entry| entry.content == SuppressedContent::Allowed)
     }
@@ -164,11 +164,11 @@ impl SuppressionService {
         let allowed = |entry: &SuppressionEntry| (entry.name.clone(), SuppressedContent::Allowed);
         let changes: Vec<_> = self.list.read().entries_with_prefix(prefix).map(allowed).collect();
         let is_listed = !changes.is_empty();
-        self.store_entries(changes).map(|()| is_listed)
+        self.store_entries_and_evict(changes).map(|()| is_listed)
     }
 
     /// Stores entries, and evicts as many as it takes for the list to fit.
-    fn store_entries(&self, mut changes: Vec<(String, SuppressedContent)>) -> Result<(), StoreError> {
+    fn store_entries_and_evict(&self, mut changes: Vec<(String, SuppressedContent)>) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         while !changes.is_empty() {
             let entries: Vec<_> =

@@ -60,7 +60,7 @@ impl ReturnedContent {
 impl SuppressionService {
     /// Starts a check; `None` if the list is empty.
     pub fn start_screening(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
-        self.process_pending()?;
+        self.record_pending_withdrawals_and_corrections()?;
         let list = self.list.read();
         let screening = SuppressionScreener {
             service: self,
@@ -108,13 +108,13 @@ impl SuppressionScreener<'_> {
         object: &CtiObject,
         arrival: ScreeningContext<'_>,
     ) -> Result<Option<SuppressionMatch>, StoreError> {
-        let found = match self.find_unit_with_erased_value(object)? {
+        let found = match self.find_unit_with_suppressed_value(object)? {
             Some(position) => Some((SuppressionCause::Erased, Some(position))),
             None => self.find_withdrawn_content(object, arrival)?,
         };
         let Some((mut cause, position)) = found else { return Ok(None) };
         if !arrival.by_operator {
-            cause = self.conceal_other_object(cause, &object.uuid);
+            cause = self.log_and_conceal_other_uuid(cause, &object.uuid);
         }
 
         let unit = match position {
@@ -125,7 +125,7 @@ impl SuppressionScreener<'_> {
     }
 
     /// A program must not learn the UUID of another withdrawn object. Only the service log names it, once.
-    fn conceal_other_object(&mut self, cause: SuppressionCause, own: &ObjectUuid) -> SuppressionCause {
+    fn log_and_conceal_other_uuid(&mut self, cause: SuppressionCause, own: &ObjectUuid) -> SuppressionCause {
         let SuppressionCause::Withdrawn { object: withdrawn, .. } = cause else { return cause };
         if withdrawn == *own {
             return cause;
@@ -138,7 +138,7 @@ impl SuppressionScreener<'_> {
     }
 
     /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
-    fn find_unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
+    fn find_unit_with_suppressed_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
         let matcher = self.service.suppressed_values();
         if matcher.is_empty() {
             return Ok(None);
@@ -205,7 +205,7 @@ impl SuppressionScreener<'_> {
                 continue;
             }
 
-            if let Some(returned) = self.find_returned_content(&screened, withdrawn, hits)? {
+            if let Some(returned) = self.find_resubmitted_content(&screened, withdrawn, hits)? {
                 let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
                 return Ok(Some((cause, returned.unit)));
             }
@@ -216,7 +216,7 @@ impl SuppressionScreener<'_> {
     /// Decides whether a submitted object really brings back a withdrawn version, or merely overlaps with it.
     /// `hits` are the content digests that the two share. Returns what to refuse, the whole object or one part, or
     /// `None` if it may be published.
-    fn find_returned_content(
+    fn find_resubmitted_content(
         &mut self,
         screened: &ScreenedObject<'_>,
         withdrawn: &WithdrawnVersionDigests,
@@ -236,7 +236,7 @@ impl SuppressionScreener<'_> {
         }
 
         // Feeds that follow the same source agree in their rows without being copies of each other.
-        if screened.is_other_feed(withdrawn) {
+        if screened.is_feed_unrelated_to_erasure(withdrawn) {
             hits.retain(|(_, hit)| !hit.is_observation());
         }
 

@@ -23,7 +23,7 @@ const PENDING: &str = "suppression/pending/";
 const PAGE: usize = 64;
 
 /// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::mark_pending`].
-pub(crate) fn pending_rows<'r>(
+pub(crate) fn build_pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
 ) -> Vec<(String, Option<Vec<u8>>)> {
     // Skip copies that were never served: no client can send them back, and their ids may belong to somebody else.
@@ -48,7 +48,7 @@ impl SuppressionService {
     }
 
     /// Adds every queued version to the list, and what its correction left out. Must run before any copy is destroyed.
-    pub(crate) fn process_pending(&self) -> Result<(), StoreError> {
+    pub(crate) fn record_pending_withdrawals_and_corrections(&self) -> Result<(), StoreError> {
         let mut compared = self.catching_up.lock();
         if self.has_pending.swap(false, Ordering::SeqCst) {
             // A correction is often stored before its withdrawal.
@@ -73,12 +73,12 @@ impl SuppressionService {
             let mut changes = BTreeMap::<String, SuppressedContent>::new();
             for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
                 if let Some(entry) = self.build_withdrawn_entry(&object, class, is_newest)? {
-                    add_change(&mut changes, entry);
+                    insert_unless_outranked(&mut changes, entry);
                 }
             }
 
             // Delete the queue's rows last, so that a crash loses no entry.
-            self.store_entries(changes.into_iter().collect())?;
+            self.store_entries_and_evict(changes.into_iter().collect())?;
             store.cursors.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
         }
     }
@@ -137,7 +137,7 @@ impl SuppressionService {
 
 /// Adds an entry. If its version was withdrawn twice, keeps the first class other than `error`. Personal data sorts
 /// first of those.
-fn add_change(changes: &mut BTreeMap<String, SuppressedContent>, entry: WithdrawnVersionDigests) {
+fn insert_unless_outranked(changes: &mut BTreeMap<String, SuppressedContent>, entry: WithdrawnVersionDigests) {
     let name = version_entry_name(&entry.object, entry.version);
     if let Some(SuppressedContent::Withdrawn(earlier)) = changes.get(&name)
         && earlier.class.0 != WithdrawReason::Error

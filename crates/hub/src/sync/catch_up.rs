@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Waits until the mirrors are as long as the peers' and their withdrawals are applied. Gives up after `max_wait` without progress: in a
 /// crisis a hub that is cut off must still serve.
-pub(crate) async fn wait_for_withdrawals(sync: &Replicator, max_wait: Duration) {
+pub(crate) async fn await_and_apply_missed_withdrawals(sync: &Replicator, max_wait: Duration) {
     if sync.ingest.catalog.feed_head().is_ok_and(|head| head == Cursor::START) {
         return;
     }

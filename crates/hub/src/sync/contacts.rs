@@ -93,7 +93,7 @@ pub fn count_pending_recipients(sync: &Replicator) -> Result<usize, StoreError> 
     let sent = load_delivery_state(sync)?;
     let issued = load_own_card(sync)?.map(|held| held.issued);
     let lacks = |hub: &HubId| issued.is_some() && (issued != Some(sent.issued) || !sent.to.contains(hub));
-    Ok(recipients(&sync.membership.snapshot(), &sync.me).iter().filter(|hub| lacks(hub)).count())
+    Ok(list_card_recipients(&sync.membership.snapshot(), &sync.me).iter().filter(|hub| lacks(hub)).count())
 }
 
 /// Whether a contact card is dated in the future, beyond clock skew.
@@ -106,7 +106,7 @@ fn load_own_card(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError
 }
 
 /// The hubs that receive this hub's contact card: all other active hubs that are not suspended or blocked.
-fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<HubId> {
+fn list_card_recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<HubId> {
     let active = snapshot.active_hubs().into_iter().map(|hub| hub.id);
     active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
 }
@@ -136,8 +136,8 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
 
     // Send nothing while sharing is stopped, or our member list is unconfirmed. Even then, a replaced card must be
     // destroyed.
-    if sync.log.may_release().is_err() || sync.first_contact.require_confirmed_roster(sync.log.now()).is_err() {
-        return Ok(erase_replaced(sync, &card)?);
+    if sync.log.check_release_allowed().is_err() || sync.first_contact.require_confirmed_roster(sync.log.now()).is_err() {
+        return Ok(erase_replaced_card_envelopes(sync, &card)?);
     }
 
     // Load who has been sent what. Cards expire at their recipients, so an old one gets a new date.
@@ -151,7 +151,7 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
     } else {
         previous.clone()
     };
-    let mut lacking = recipients(&snapshot, &sync.me);
+    let mut lacking = list_card_recipients(&snapshot, &sync.me);
     lacking.retain(|hub| !next.to.contains(hub));
     if lacking.is_empty() && !is_new {
         return Ok(());
@@ -234,7 +234,7 @@ fn commit_card_leaves(
 }
 
 /// Destroys the envelopes of a replaced card, also when the hub cannot send the new one.
-fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreError> {
+fn erase_replaced_card_envelopes(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreError> {
     let last = load_delivery_state(sync)?;
     if last.issued == card.issued {
         return Ok(());

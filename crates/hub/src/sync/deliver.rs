@@ -57,7 +57,7 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>) {
         // The check below needs a third hub. Waive it if there is none, or if we have waited long enough.
         let skip_confirmation = snapshot.active_hubs().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
 
-        refresh_connected_hubs(&sync, &mut connected);
+        refresh_peers_and_reset_backoff(&sync, &mut connected);
         for &hub in &connected {
             // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
             if !skip_confirmation && !sync.membership.is_confirmed_by_other_than(&hub) {
@@ -71,7 +71,7 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>) {
 }
 
 /// Updates `connected`. A hub that has just connected gets its deliveries without further back-off.
-fn refresh_connected_hubs(sync: &Replicator, connected: &mut BTreeSet<HubId>) {
+fn refresh_peers_and_reset_backoff(sync: &Replicator, connected: &mut BTreeSet<HubId>) {
     let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited);
     let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
     for hub in hubs.difference(connected) {
@@ -159,7 +159,7 @@ async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued
         return None;
     }
 
-    let delivery = prepare_delivery(sync, number, &queued)?;
+    let delivery = build_or_drop_delivery(sync, number, &queued)?;
     let outcome = sync.network.deliver(to, &delivery).await;
     drop(delivery);
     if pause.is_some() && matches!(outcome, Err(RequestError::Refused(RequestRejection::Busy))) {
@@ -173,13 +173,13 @@ async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued
 }
 
 /// Builds a queued delivery, if it can be sent now. One whose content was destroyed is dropped.
-fn prepare_delivery(sync: &Replicator, number: QueueNumber, queued: &Queued) -> Option<Delivery> {
+fn build_or_drop_delivery(sync: &Replicator, number: QueueNumber, queued: &Queued) -> Option<Delivery> {
     let to = queued.to;
     match cresset_tasks::block_in_place(|| build_delivery(sync, queued)) {
         Ok(Some(delivery)) => return Some(delivery),
         Ok(None) => {
             // Its checkpoint is not signed yet, or it was withdrawn and the recipient has nothing to get any more.
-            if is_withdrawn(sync, queued) && sync.store.queues.finish_delivery(&to, number).is_ok() {
+            if is_envelope_erased(sync, queued) && sync.store.queues.finish_delivery(&to, number).is_ok() {
                 tracing::debug!(%to, "dropped a delivery whose content was destroyed");
             }
         }
@@ -243,7 +243,7 @@ fn build_delivery(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>
     Ok(Some(Delivery { head, envelope }))
 }
 
-fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
+fn is_envelope_erased(sync: &Replicator, queued: &Queued) -> bool {
     let leaf = queued.index.and_then(|index| find_leaf(&sync.log, index, &queued.body));
     leaf.is_some_and(|(_, _, digest)| sync.store.envelopes.is_erased(&digest).unwrap_or(false))
 }
@@ -259,7 +259,7 @@ pub fn verify_and_accept_delivery(
         return Err(RequestRejection::NotAllowed);
     }
 
-    let header = verify_delivery(sync, from, &delivery)?;
+    let header = verify_delivery_and_report_checkpoint(sync, from, &delivery)?;
     check_against_mirror(sync, &delivery.head)?;
 
     // The sender keeps trying, so the envelope arrives once this hub is upgraded.
@@ -277,7 +277,7 @@ pub fn verify_and_accept_delivery(
 ///
 /// A delivery has an envelope (encrypted content), the entry (leaf) of the sender's log that commits to it, and a
 /// Merkle proof from that leaf to a signed tree head (checkpoint).
-fn verify_delivery(
+fn verify_delivery_and_report_checkpoint(
     sync: &Replicator,
     from: HubId,
     delivery: &Delivery,

@@ -101,7 +101,7 @@ impl EnvelopeFetcher {
                 // A new peer may have envelopes that are still missing.
                 QueueInput::PeerUp(_) if self.has_inbox => {
                     self.queue.apply(input);
-                    if let Err(error) = block_in_place(|| ingest::retry_missing_envelopes(&self.sync.ingest)) {
+                    if let Err(error) = block_in_place(|| ingest::mark_missing_envelopes_due(&self.sync.ingest)) {
                         tracing::error!(%error, "cannot reschedule the inbox entries");
                     }
                 }
@@ -124,7 +124,7 @@ impl EnvelopeFetcher {
         // Whatever happened, the peer has room for another request now.
         self.queue.apply(QueueInput::Answered(request));
         if self.has_inbox && self.more_in_inbox && self.queue.len() < REFILL_BELOW {
-            self.process_inbox();
+            self.retry_inbox_envelopes();
         }
     }
 
@@ -154,18 +154,18 @@ impl EnvelopeFetcher {
         self.ticks += 1;
         if self.queue.len() < REFILL_BELOW || self.ticks >= TICKS_WHILE_BUSY {
             self.ticks = 0;
-            self.process_inbox();
+            self.retry_inbox_envelopes();
         }
         let missing = self.queue.len() as u64;
         self.status.send_modify(|status| status.envelopes_missing = missing);
     }
 
     /// Processes the inbox: opens the envelopes whose key has arrived, and queues the missing ones.
-    fn process_inbox(&mut self) {
+    fn retry_inbox_envelopes(&mut self) {
         // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
         let mut large = Vec::new();
-        match ingest::process_inbox(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
+        match ingest::retry_due_inbox_rows(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
             Ok(more) => self.more_in_inbox = more,
             Err(error) => tracing::error!(%error, "cannot process the inbox"),
         }
@@ -272,7 +272,7 @@ pub(crate) async fn fetch_envelope(
     header: &EnvelopeHeader,
 ) -> Result<Option<SpooledBytes>, RequestError> {
     let layout = header.terms().layout();
-    let body = fetch_large(sync, hub, header.digest(), layout.body_bytes()).await?;
+    let body = fetch_envelope_to_spool(sync, hub, header.digest(), layout.body_bytes()).await?;
     let mut digester = layout.digester();
     let read = block_in_place(|| io::copy(&mut sync.store.envelopes.read_bulk(&body), &mut digester));
     read.map_err(RequestError::NotKept)?;
@@ -280,7 +280,7 @@ pub(crate) async fn fetch_envelope(
 }
 
 /// Fetches an envelope in ranges, spooling it to disk.
-async fn fetch_large(
+async fn fetch_envelope_to_spool(
     sync: &Replicator,
     hub: HubId,
     digest: HeaderDigest,
@@ -297,7 +297,7 @@ async fn fetch_bodies(sync: &Replicator, request: &EnvelopeRequest) -> Result<Ve
     if let [large] = request.envelopes.as_slice()
         && large.bytes > ENVELOPE_RANGE_BYTES_MAX
     {
-        return Ok(vec![Some(fetch_large(sync, request.peer, large.digest, large.bytes).await?)]);
+        return Ok(vec![Some(fetch_envelope_to_spool(sync, request.peer, large.digest, large.bytes).await?)]);
     }
 
     let range =

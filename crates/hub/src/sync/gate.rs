@@ -116,7 +116,7 @@ pub(crate) async fn query_next_peer(sync: &Arc<Replicator>) {
 /// Asks a peer for its newest tree head of this log and reports it. A missing response proves nothing.
 async fn fetch_and_report_peer_head(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, fetch_own_head_from(sync, hub)).await {
-        Ok(Ok(Some(head))) => cresset_tasks::block_in_place(|| report_head(sync, hub, &head)),
+        Ok(Ok(Some(head))) => cresset_tasks::block_in_place(|| compare_and_report_peer_head(sync, hub, &head)),
         Ok(Ok(None)) => cresset_tasks::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
         Ok(Err(error)) => tracing::debug!(%hub, %error, "cannot get a peer's checkpoint of this log"),
         Err(_) => tracing::debug!(%hub, "timed out waiting for a peer's checkpoint of this log"),
@@ -143,8 +143,8 @@ pub(crate) async fn fetch_own_head_from(
 }
 
 /// Reports a verified tree head. A smaller one than this disk has signed must be a prefix of what is on disk.
-pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoint) {
-    if is_backdated(sync, head) {
+pub(crate) fn compare_and_report_peer_head(sync: &Replicator, from: HubId, head: &SignedCheckpoint) {
+    if extends_log_with_retired_keys(sync, head) {
         return tracing::error!(hub = %from, "somebody signs this log with keys that were replaced; they were stolen");
     }
     match compare_with_local_log(sync, head) {
@@ -167,11 +167,11 @@ fn verify_own_checkpoint(sync: &Replicator, note: &str) -> Option<SignedCheckpoi
     let directory = sync.membership.snapshot().directory.clone();
     let known = directory.log(&sync.log.id)?;
     let head = known.verify_note(known.parse_note(note).ok()?, &Verifier).ok()?;
-    (!is_backdated(sync, &head)).then_some(head)
+    (!extends_log_with_retired_keys(sync, &head)).then_some(head)
 }
 
 /// Whether a tree head extends the log under keys that this hub has replaced, which means that they were stolen.
-fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
+fn extends_log_with_retired_keys(sync: &Replicator, head: &SignedCheckpoint) -> bool {
     let directory = sync.membership.snapshot().directory.clone();
     let Ok(Some(signed)) = sync.store.logs.head(&sync.log.id) else { return false };
     let Some(own_log) = directory.log(&sync.log.id) else { return false };

@@ -164,7 +164,7 @@ impl HeartbeatWriter {
     async fn write_overdue(&self, overdue: &mut VecDeque<DueLeaf>) {
         while let Some(due) = overdue.front().copied() {
             let more = cresset_tasks::block_in_place(|| match due {
-                DueLeaf::Heads => self.write_heads_leaf(),
+                DueLeaf::Heads => self.catch_up_or_write_heads(),
                 DueLeaf::Slot { start } => self.write_slot_leaf(start),
             });
             match more {
@@ -181,7 +181,7 @@ impl HeartbeatWriter {
     ///
     /// A tree head is a log's size and root hash. Once others have recorded it, its owner cannot rewrite that
     /// history unnoticed.
-    fn write_heads_leaf(&self) -> Result<bool, HeartbeatError> {
+    fn catch_up_or_write_heads(&self) -> Result<bool, HeartbeatError> {
         // Each HEADS leaf builds on the previous one, so wait until that has its place in the log.
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
@@ -208,7 +208,7 @@ impl HeartbeatWriter {
 
         // The leaf lists only those changes, but commits to the hash of the whole table. `false` means not urgent.
         let leaf = self.sync.log.leaf_maker(false).build_public_leaf(&share, table.root())?;
-        match self.append(leaf) {
+        match self.append_urgent_and_wait(leaf) {
             // The leaf is still queued, and a second one would add nothing.
             Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
             Err(error) => Err(error),
@@ -282,7 +282,7 @@ impl HeartbeatWriter {
             backup.body.clone(),
             &backup.keepers,
         );
-        let response = self.append(NewLeaf { statements: numbers, ..leaf })?;
+        let response = self.append_urgent_and_wait(NewLeaf { statements: numbers, ..leaf })?;
         opening_backup::mark_backed_up(&self.sync.log, &backup)?;
         drop(backing_up);
 
@@ -301,7 +301,7 @@ impl HeartbeatWriter {
     }
 
     /// Uses the urgent lane, because a peer's report of this log's head goes stale.
-    fn append(&self, leaf: NewLeaf) -> Result<AppendResponse, HeartbeatError> {
+    fn append_urgent_and_wait(&self, leaf: NewLeaf) -> Result<AppendResponse, HeartbeatError> {
         match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
             // A queued leaf will be written after the current flush.
             answer if is_durable(&answer) => Ok(answer),

@@ -112,12 +112,12 @@ pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
 /// Starts the task that expands the patches of `log`, and returns the signal that wakes it.
 fn spawn_worker(expander: &Arc<PatchExpander>, log: LogId, tasks: &mut JoinSet<()>) -> Arc<Notify> {
     let wake = Arc::new(Notify::new());
-    tasks.spawn_boxed(expander.clone().run_for_log(log, wake.clone()));
+    tasks.spawn_boxed(expander.clone().run_log_worker(log, wake.clone()));
     wake
 }
 
 impl PatchExpander {
-    async fn run_for_log(self: Arc<Self>, log: LogId, wake: Arc<Notify>) {
+    async fn run_log_worker(self: Arc<Self>, log: LogId, wake: Arc<Notify>) {
         loop {
             wake.notified().await;
             if let Err(error) = self.expand_due_patches(&log).await {
@@ -178,7 +178,7 @@ impl PatchExpander {
         let is_dispensable = progress.fetched.contains(&uuid) && !is_newest && !is_log_owner(&sync.log, sync.me, log);
         let has_fetched = match self.expand_or_fetch(&waiting, is_dispensable).await {
             Ok(has_fetched) => has_fetched,
-            Err(error) => return block_in_place(|| handle_expansion_failure(sync, waiting, &error)),
+            Err(error) => return block_in_place(|| hide_outdated_and_record_failure(sync, waiting, &error)),
         };
 
         if has_fetched {
@@ -286,7 +286,7 @@ fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
 ///
 /// A patch is a new version sent as a difference from an earlier one. Until it is expanded to the whole version,
 /// readers may still get the earlier one, which its owner may have corrected or restricted since.
-fn handle_expansion_failure(
+fn hide_outdated_and_record_failure(
     sync: &Replicator,
     mut waiting: WaitingPatch,
     error: &AttemptError,
@@ -303,7 +303,7 @@ fn handle_expansion_failure(
 
     if served.as_ref().is_some_and(|served| must_hide_served_version(sync, served, &waiting, now)) {
         tracing::warn!(object = uuid.hyphenated(), %error, "an object is not served until its newer version can be read");
-        sync.withdrawals.hide_predecessors(&waiting.object, &waiting.marking)?;
+        sync.withdrawals.hide_predecessors_and_queue_dependents(&waiting.object, &waiting.marking)?;
     }
 
     // Giving up removes the patch from both the list of content to process (inbox) and the waiting patches.
@@ -313,7 +313,7 @@ fn handle_expansion_failure(
         return waiting.remove(&sync.store);
     }
 
-    waiting.failure = Some(failure_with_retry_time(error, seconds_waited(&waiting, now), now));
+    waiting.failure = Some(build_failure_with_backoff(error, seconds_waited(&waiting, now), now));
     waiting.save(&sync.store)
 }
 
@@ -357,7 +357,7 @@ fn should_give_up(
 }
 
 /// Sets the time of the next attempt for a patch that has `waited` seconds.
-fn failure_with_retry_time(error: &AttemptError, waited: u64, now: UnixSeconds) -> PatchFailure {
+fn build_failure_with_backoff(error: &AttemptError, waited: u64, now: UnixSeconds) -> PatchFailure {
     // The pause grows with the time waited, but stays short after an attempt that cost almost nothing.
     let pause_max = match error {
         AttemptError::BasePending

@@ -169,19 +169,19 @@ impl ReplicationTask {
             SyncEngineOutput::Commit(commit) => {
                 match cresset_tasks::block_in_place(|| self.commit_to_mirror(&commit)) {
                     Ok(()) => self.lanes.dispatch_envelopes(&commit).await,
-                    Err(error) => self.handle_commit_failure(&commit.log, &error),
+                    Err(error) => self.refuse_log_or_restart_engine(&commit.log, &error),
                 }
             }
 
             // A peer's view of this hub's log can reveal a restored disk or a second node.
             SyncEngineOutput::OwnHead { from, log, head } => {
                 if log == self.sync.log.id {
-                    cresset_tasks::block_in_place(|| gate::report_head(&self.sync, from, &head));
+                    cresset_tasks::block_in_place(|| gate::compare_and_report_peer_head(&self.sync, from, &head));
                 }
             }
 
             // A peer has broken the protocol.
-            SyncEngineOutput::Misbehaviour { peer, what } => self.handle_violation(peer, what).await,
+            SyncEngineOutput::Misbehaviour { peer, what } => self.record_violation_and_maybe_disconnect(peer, what).await,
 
             // A hub has provably signed two histories of its log (a fork). Stop trusting that log where they part.
             SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
@@ -193,7 +193,7 @@ impl ReplicationTask {
         }
     }
 
-    fn handle_commit_failure(&mut self, log: &LogId, error: &StoreError) {
+    fn refuse_log_or_restart_engine(&mut self, log: &LogId, error: &StoreError) {
         // These errors must not restart the engine for every further leaf of that log.
         if matches!(error, StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed) {
             tracing::error!(%log, %error, "a log is permanently invalid; no more of its leaves are accepted");
@@ -228,7 +228,7 @@ impl ReplicationTask {
         let reaches_checkpoint = commit.frontier.size() == commit.checkpoint.checkpoint.size;
         let head = if reaches_checkpoint { self.sync.to_stored_head(&commit.log, &commit.checkpoint) } else { None };
 
-        let inbox_rows = self.list_inbox_rows(commit);
+        let inbox_rows = self.list_leaves_to_fetch(commit);
         self.sync.store.logs.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &inbox_rows)?;
         self.sync.withdrawals.wake_on_withdrawal_leaves(entries.iter().map(|entry| &entry.leaf));
 
@@ -236,7 +236,7 @@ impl ReplicationTask {
         let mut noteworthy = false;
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             noteworthy |= entry.leaf().kind != LeafKind::Heads;
-            self.record_observations(&commit.log, index, entry)?;
+            self.record_heads_or_raise_alarm(&commit.log, index, entry)?;
         }
         if noteworthy {
             // A full channel means that the heartbeat is already notified.
@@ -246,7 +246,7 @@ impl ReplicationTask {
     }
 
     /// Lists the leaves of `commit` whose envelopes this hub has to fetch.
-    fn list_inbox_rows(&self, commit: &MirrorCommit) -> Vec<LeafIndex> {
+    fn list_leaves_to_fetch(&self, commit: &MirrorCommit) -> Vec<LeafIndex> {
         let mut rows = Vec::new();
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             if !entry.leaf().flags.header_follows {
@@ -279,7 +279,7 @@ impl ReplicationTask {
 
     /// Records the confirmations in a HEADS leaf. Raises an alarm for a ROSTER leaf that consents to replacing the
     /// officers.
-    fn record_observations(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
+    fn record_heads_or_raise_alarm(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
         match entry.share() {
             Some(PublicShare::Heads(share)) => self.record_witnessed_heads(log, index, share),
             Some(PublicShare::Roster(RosterShare { version, successor: Some(successor), .. })) => {
@@ -366,7 +366,7 @@ impl ReplicationTask {
         });
     }
 
-    async fn handle_violation(&mut self, peer: HubId, what: ProtocolViolation) {
+    async fn record_violation_and_maybe_disconnect(&mut self, peer: HubId, what: ProtocolViolation) {
         tracing::warn!(%peer, ?what, "a peer broke the protocol");
         self.count_refusal(format!("{what:?}").to_lowercase());
         if matches!(what, ProtocolViolation::Head) {

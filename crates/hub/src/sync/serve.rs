@@ -148,7 +148,7 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
     match request {
         // The peer is behind. Send as many of the versions after its own as fit in one message.
         RosterRequest::After(version) => {
-            let first_message = split_into_messages(membership.next_rosters(version)).into_iter().next();
+            let first_message = split_into_messages(membership.list_roster_page_after(version)).into_iter().next();
             Ok(RosterResponse::Rosters(first_message.unwrap_or_default()))
         }
 

@@ -6,7 +6,7 @@ use cresset_network::{RequestRejection, ViewHandler, ViewRequest};
 use cresset_protocol::ids::HubId;
 use cresset_provenance::objects::ObjectRef;
 
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 use crate::log::relay::is_log_owner;
 use crate::publish::commit::patches;
 use crate::publish::{PublishError, Publisher};
@@ -52,6 +52,6 @@ fn load_permitted_view(
     if !is_log_owner(service.log(), hub, &log) {
         return Ok(None);
     }
-    let Some((uuid, version)) = version_at(service.store(), &log, index)? else { return Ok(None) };
-    Ok(service.catalog().payload_if_readable(&ObjectRef { uuid, version, log, index })?)
+    let Some((uuid, version)) = find_version_at_leaf(service.store(), &log, index)? else { return Ok(None) };
+    Ok(service.catalog().load_payload_if_readable(&ObjectRef { uuid, version, log, index })?)
 }

@@ -18,7 +18,7 @@ const ASK_PAUSE_MAX: Duration = Duration::from_secs(900);
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Applies the withdrawals in all logs, for as long as the node runs.
-pub(crate) async fn apply_withdrawals(sync: Arc<Replicator>) {
+pub(crate) async fn run_withdrawal_loop(sync: Arc<Replicator>) {
     loop {
         if apply_next_withdrawals(&sync) {
             tokio::task::yield_now().await;
@@ -38,7 +38,7 @@ pub(super) fn apply_next_withdrawals(sync: &Replicator) -> bool {
 }
 
 /// Polls hubs for receipts until each has sent its final one.
-pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
+pub(crate) async fn run_receipt_polling_loop(sync: Arc<Replicator>) {
     let mut pause = ASK_PAUSE_MIN;
     loop {
         if tokio::time::timeout(pause, sync.withdrawals.recalled.notified()).await.is_ok() {
@@ -55,7 +55,7 @@ pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
 
 /// Asks every connected hub about these withdrawals now, even if it has reported before: it may have been restored since.
 pub async fn refresh_receipts(sync: &Replicator, recalls: &[WithdrawalRecord]) {
-    poll_peers_for_receipts(sync, recalls, |recall, hub| !recall.views_for(hub).is_empty()).await;
+    poll_peers_for_receipts(sync, recalls, |recall, hub| !recall.list_views_visible_to(hub).is_empty()).await;
 }
 
 async fn poll_peers_for_receipts(
@@ -74,7 +74,7 @@ async fn poll_peers_for_receipts(
 /// Fetches and stores one hub's receipts for `recalls`. Stops at the first failure.
 async fn poll_hub_for_receipts(sync: &Replicator, hub: HubId, recalls: &[&WithdrawalRecord]) {
     for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
-        let response = tokio::time::timeout(ASK_TIMEOUT, fetch_receipts(sync, hub, recalls)).await;
+        let response = tokio::time::timeout(ASK_TIMEOUT, fetch_worst_receipt_per_withdrawal(sync, hub, recalls)).await;
         let receipts = match response.unwrap_or(Err(RequestError::TimedOut)) {
             Ok(receipts) => receipts,
             Err(RequestError::Unsupported) => vec![None; recalls.len()],
@@ -90,12 +90,12 @@ async fn poll_hub_for_receipts(sync: &Replicator, hub: HubId, recalls: &[&Withdr
 }
 
 /// For each withdrawal, the worst of a hub's receipts for its views.
-async fn fetch_receipts(
+async fn fetch_worst_receipt_per_withdrawal(
     sync: &Replicator,
     hub: HubId,
     recalls: &[&WithdrawalRecord],
 ) -> Result<Vec<Option<Receipt>>, RequestError> {
-    let views: Vec<_> = recalls.iter().map(|recall| recall.views_for(&hub)).collect();
+    let views: Vec<_> = recalls.iter().map(|recall| recall.list_views_visible_to(&hub)).collect();
     let mut receipts = Vec::new();
     for views in views.concat().chunks(RECEIPTS_PER_REQUEST_MAX) {
         receipts.extend(sync.network.receipts(hub, &ReceiptsRequest { views: views.to_vec() }).await?);

@@ -27,7 +27,7 @@ impl Withdrawals {
     /// Stops serving the copies that the hub `origin` has withdrawn, and in the same write opens a case for each: a
     /// record that tracks its later destruction. If the origin withdraws too much in a day for the size of its log
     /// (`log_size`), its key may be stolen. Destruction then waits for a person's confirmation.
-    pub(super) fn hide_and_open_cases(
+    pub(super) fn hide_copies_and_open_cases(
         &self,
         origin: HubId,
         log_size: u64,
@@ -40,7 +40,7 @@ impl Withdrawals {
         // Load the day's count. Objects that we imported count against their partner consortium instead of us. Our
         // own copies come one object at a time, so the first tells which applies.
         let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
-        let partner = self.partner_of(origin, first)?;
+        let partner = self.find_import_partner(origin, first)?;
         let counter_name = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
         let mut recent = RecentWithdrawals::load(&self.store, &counter_name, now)?;
         let was_mass = recent.exceeds_mass_limit(log_size);
@@ -85,14 +85,14 @@ impl Withdrawals {
     ) -> Result<CasesByLeaf, StoreError> {
         // The suppression list keeps withdrawn content from being published again.
         let copies = withdrawn.iter().filter_map(|(withdrawal, copy)| Some((copy.as_ref()?, withdrawal.class)));
-        update.cursors.extend(suppression::pending_rows(copies));
+        update.cursors.extend(suppression::build_pending_rows(copies));
 
         let mut cases = CasesByLeaf::new();
         for (withdrawal, copy) in withdrawn {
             // Starting a case also adds the hiding of its copy to `update`.
             let case = match self.find_case(&cases, &withdrawal)? {
                 Some(existing) => escalate_case(existing, &withdrawal),
-                None => Some(self.start_case(origin, &withdrawal, copy, now, update)?),
+                None => Some(self.hide_copy_and_build_case(origin, &withdrawal, copy, now, update)?),
             };
             let Some(case) = case else { continue };
 
@@ -125,7 +125,7 @@ impl Withdrawals {
     /// Handles the first withdrawal of something that the hub `origin` has published. Adds the hiding of our
     /// `copy`, if we have one, to `update`. Returns the new case, the record that tracks the copy until it is
     /// destroyed.
-    fn start_case(
+    fn hide_copy_and_build_case(
         &self,
         origin: HubId,
         withdrawal: &LoggedWithdrawal,
@@ -135,7 +135,7 @@ impl Withdrawals {
     ) -> Result<WithdrawalCase, StoreError> {
         let LoggedWithdrawal { log, index, class, at, needs_person } = *withdrawal;
         if let Some(record) = &copy {
-            self.stop_serving(record, update)?;
+            self.queue_hiding_and_acknowledgement(record, update)?;
         }
 
         // If it is still waiting to be downloaded or decrypted, drop that work.
@@ -167,7 +167,7 @@ impl Withdrawals {
         batch: &mut CasesByLeaf,
     ) -> Result<(), StoreError> {
         for case in self.list_open_cases()? {
-            if case.origin == origin && self.partner_of(origin, case.object)? == partner {
+            if case.origin == origin && self.find_import_partner(origin, case.object)? == partner {
                 batch.entry((case.log, case.index)).or_insert(case);
             }
         }
@@ -175,7 +175,7 @@ impl Withdrawals {
     }
 
     /// The partner that a copy came from, if this hub imported it.
-    pub(super) fn partner_of(
+    pub(super) fn find_import_partner(
         &self,
         origin: HubId,
         copy: Option<ObjectRef>,
@@ -188,10 +188,10 @@ impl Withdrawals {
         Ok(self.publisher.catalog().load_import_record(&copy.uuid)?.map(|import| import.partner))
     }
 
-    fn stop_serving(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+    fn queue_hiding_and_acknowledgement(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
         self.hide_in_batch(record, update)?;
         if record.origin != self.log.me {
-            let statement = SlotStatement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
+            let statement = SlotStatement::Ack { target: self.load_leaf_of_copy(record)?, at: self.log.now() };
             update.statements.push(codec::encode(&statement));
         }
         Ok(())
@@ -217,7 +217,7 @@ impl Withdrawals {
             }
             // The copy was hidden only because it is superseded. Without that mark, it counts as withdrawn.
             ObjectStatus::Withdrawn if superseded::is_hidden(&self.store, record)? => {
-                update.cursors.push((superseded::hidden_key(&record.object), None));
+                update.cursors.push((superseded::hidden_marker_key(&record.object), None));
             }
             ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
         }
@@ -236,7 +236,7 @@ impl Withdrawals {
         Ok(())
     }
 
-    pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
+    pub(super) fn load_leaf_of_copy(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
         let ObjectRef { log, index, .. } = record.object;
         Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }

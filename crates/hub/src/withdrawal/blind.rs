@@ -36,14 +36,14 @@ impl Withdrawals {
             {
                 continue;
             }
-            if let Some(publication) = self.publication_digest(&case, published_until)? {
+            if let Some(publication) = self.find_publication_digest(&case, published_until)? {
                 withdrawals.push(BlindWithdrawal { publication, class: case.class });
             }
         }
         Ok(withdrawals)
     }
 
-    fn publication_digest(
+    fn find_publication_digest(
         &self,
         case: &WithdrawalCase,
         until: UnixSeconds,

@@ -59,7 +59,7 @@ pub async fn run_cascade_loop(service: Arc<Withdrawals>) {
 
 pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {
     let name = format!("{QUEUED}{}/{}/{}", source.uuid, source.version, class_name(class));
-    update.cursors.extend([lineage::withdrawal_row(source, class), rows::encode_row(name, &source.uuid)]);
+    update.cursors.extend([lineage::build_withdrawal_row(source, class), rows::encode_row(name, &source.uuid)]);
 }
 
 /// Queues the dependents of an object that has a later version which the change feed does not report.
@@ -74,7 +74,7 @@ fn unopened_parents<'p>(derived: &'p ObjectRecord, parents: &'p [Parent]) -> imp
 
 impl Withdrawals {
     /// The served objects, of any hub, that go when all versions of an object are withdrawn.
-    pub fn derived_objects(&self, uuid: &ObjectUuid) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    pub fn list_derived_objects(&self, uuid: &ObjectUuid) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         self.publisher.find_dependents_to_withdraw(uuid, *ALL_VERSIONS.end())
     }
 
@@ -82,7 +82,7 @@ impl Withdrawals {
     /// stolen key cannot have copies destroyed in this hub's name.
     pub(super) fn queue_cascade_for_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
         let Some(object) = case.object else { return };
-        let is_own = || case.origin == self.log.me && matches!(self.partner_of(case.origin, case.object), Ok(None));
+        let is_own = || case.origin == self.log.me && matches!(self.find_import_partner(case.origin, case.object), Ok(None));
         let class = if case.awaits_confirmation() && !is_own() { Class::Error } else { case.class.0 };
         queue_withdrawn_input(
             &LineageSource { uuid: object.uuid, version: object.version, origin: case.origin },
@@ -95,13 +95,13 @@ impl Withdrawals {
     pub(super) fn run_cascade_round(&self) -> Result<bool, ServiceError> {
         // Run all steps even if one fails.
         let rebuilt = self.resolve_pending_inputs();
-        let stored = self.cascade_new_versions();
-        let withdrawn = self.cascade_queued_inputs();
+        let stored = self.propagate_next_change_page();
+        let withdrawn = self.propagate_queued_input_changes();
         self.recheck_early_arrivals()?;
         Ok(rebuilt? | stored? | withdrawn?)
     }
 
-    fn cascade_queued_inputs(&self) -> Result<bool, ServiceError> {
+    fn propagate_queued_input_changes(&self) -> Result<bool, ServiceError> {
         let names = self.store.cursors.cursor_names(QUEUED)?;
         let mut last_error = None;
         for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
@@ -119,38 +119,38 @@ impl Withdrawals {
     }
 
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
-    fn cascade_new_versions(&self) -> Result<bool, ServiceError> {
+    fn propagate_next_change_page(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
 
         // Once, start from the beginning, to discover the inputs of what earlier releases stored.
         if self.store.cursors.cursor(REWOUND)?.is_none() {
-            follower.set_position(Cursor::START)?;
+            follower.save_position(Cursor::START)?;
             self.store.cursors.change_cursors([rows::encode_row(REWOUND.to_owned(), &self.log.now())])?;
         }
 
-        follower.process_next_page(|changes| self.cascade_change_page(changes))
+        follower.process_next_page(|changes| self.propagate_changes_to_derived_objects(changes))
     }
 
     /// Keeps derived objects, such as reports, in step with the inputs that they were made from. Each newly stored
     /// version in `changes` is checked in both roles: as an input that may have become stricter, and as a derived
     /// object whose input may be gone. Affected objects are withdrawn or hidden.
-    fn cascade_change_page(&self, changes: &[Change]) -> Result<(), ServiceError> {
+    fn propagate_changes_to_derived_objects(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
 
         // Nobody has declared the inputs of received objects and of annotations here, so find them first. If no
         // derived object is known even then, there is nothing to check.
-        self.discover_inputs_of_received(received)?;
-        self.discover_inputs_of_annotations(&own)?;
-        if dependents::is_empty(&self.store)? {
+        self.record_and_enforce_received_inputs(received)?;
+        self.record_and_enforce_annotation_inputs(&own)?;
+        if dependents::has_no_derived_objects(&self.store)? {
             return Ok(());
         }
 
         // Read their links to other objects in bulk. The rows stay cached while these guards live.
         let uuids = stored.clone().map(|record| record.object.uuid);
         let _declared = lineage::prefetch_sources_and_dependents(&self.store, uuids.clone());
-        let _discovered = dependents::prefetch(&self.store, uuids);
+        let _discovered = dependents::prefetch_discovered_dependents(&self.store, uuids);
 
         // A new version may restrict what was derived from its predecessors.
         for record in stored {
@@ -160,30 +160,30 @@ impl Withdrawals {
 
         // An input of an own version may have been withdrawn before that version was signed.
         for record in own {
-            self.check_declared_inputs(record)?;
+            self.withdraw_if_inputs_restricted(record)?;
         }
         Ok(())
     }
 
     /// Discovers the inputs of those local annotations that declare none.
-    fn discover_inputs_of_annotations(&self, own: &[&ObjectRecord]) -> Result<(), ServiceError> {
+    fn record_and_enforce_annotation_inputs(&self, own: &[&ObjectRecord]) -> Result<(), ServiceError> {
         for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
             if lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
-                self.discover_and_check_inputs(record)?;
+                self.record_inputs_and_enforce_restrictions(record)?;
             }
         }
         Ok(())
     }
 
     /// Withdraws a local version if one of its declared inputs is withdrawn or restricted.
-    fn check_declared_inputs(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+    fn withdraw_if_inputs_restricted(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
         let sources =
             lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.unwrap_or_default();
         let to_dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
         self.propagate_input_changes(sources.into_iter().map(to_dependent), &ALL_VERSIONS)
     }
 
-    fn discover_inputs_of_received(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
+    fn record_and_enforce_received_inputs(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
         records.sort_by_key(|record| (record.object.log, record.object.index));
         let runs = records.chunk_by(|one, next| {
             one.object.log == next.object.log && next.object.index.0 - one.object.index.0 <= PREFETCH_GAP_MAX
@@ -193,13 +193,13 @@ impl Withdrawals {
             let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
             let _prefetch =
                 self.store.prefetch_openings(&first.object.log, first.object.index.0..last.object.index.0 + 1);
-            run.iter().try_for_each(|record| self.discover_and_check_inputs(record))?;
+            run.iter().try_for_each(|record| self.record_inputs_and_enforce_restrictions(record))?;
         }
         Ok(())
     }
 
     /// Discovers the inputs of a new version, which may have been taken back before it arrived.
-    fn discover_and_check_inputs(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+    fn record_inputs_and_enforce_restrictions(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
         let parents = dependents::load_parents(&self.publisher, record)?;
         let sources = dependents::record_discovered_inputs(&self.publisher, record, &parents)?;
 
@@ -251,7 +251,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        self.discover_and_check_inputs(record)?;
+        self.record_inputs_and_enforce_restrictions(record)?;
         Ok(true)
     }
 

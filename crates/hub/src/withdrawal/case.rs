@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 
 use super::{Class, Withdrawals, rows};
 use crate::catalog::lineage::CASE;
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 
 /// Key prefix for the withdrawal cases with data still to be destroyed.
 const OPEN: &str = "withdrawal/open/";
@@ -97,7 +97,7 @@ impl Withdrawals {
     }
 
     /// The withdrawal cases of an object's stored versions, oldest version first.
-    pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<WithdrawalCase>, StoreError> {
+    pub fn list_cases_of_object(&self, uuid: &ObjectUuid) -> Result<Vec<WithdrawalCase>, StoreError> {
         let mut cases = Vec::new();
         for record in self.store.catalog.object_records(uuid)? {
             cases.extend(WithdrawalCase::get(&self.store, &record.object.log, record.object.index)?);
@@ -107,7 +107,7 @@ impl Withdrawals {
 
     /// The class with which the newest withdrawn version of an object was withdrawn.
     pub fn latest_withdrawal_class(&self, uuid: &ObjectUuid) -> Result<Option<Class>, StoreError> {
-        Ok(self.cases_of(uuid)?.pop().map(|case| case.class.0))
+        Ok(self.list_cases_of_object(uuid)?.pop().map(|case| case.class.0))
     }
 
     /// The receipt that this hub gives the owner of a leaf. What is served counts first, whatever the case says.
@@ -121,7 +121,7 @@ impl Withdrawals {
 
         // A hub that never received a TLP:RED delivery cannot recognise its withdrawal, and has nothing to delete.
         let is_direct = self.store.logs.entry(log, index).is_ok_and(|entry| entry.header.is_none());
-        Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
+        Ok(if is_direct && self.find_copy_at_leaf(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
     }
 
     /// The status of the copy in a withdrawal case.
@@ -130,7 +130,7 @@ impl Withdrawals {
         if let Some(at) = case.destroyed {
             return Ok(Receipt::Destroyed(at));
         }
-        if let Some(hold) = self.legal_hold(&object.uuid)? {
+        if let Some(hold) = self.find_legal_hold(&object.uuid)? {
             return Ok(Receipt::Held(hold.ground));
         }
 
@@ -144,8 +144,8 @@ impl Withdrawals {
     }
 
     /// The stored copy of the object that another hub's leaf published.
-    pub(super) fn copy_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<ObjectRecord>, StoreError> {
-        let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
+    pub(super) fn find_copy_at_leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<ObjectRecord>, StoreError> {
+        let Some((uuid, version)) = find_version_at_leaf(&self.store, log, index)? else { return Ok(None) };
         self.store.objects.object(&ObjectRef { uuid, version, log: *log, index })
     }
 }

@@ -57,7 +57,7 @@ impl Withdrawals {
     ) -> Result<BTreeMap<(ObjectUuid, Class), WithdrawnVersions>, StoreError> {
         let mut by_object = BTreeMap::<_, WithdrawnVersions>::new();
         for (withdrawal, _) in withdrawn {
-            let Some(viewed) = self.version_of_view(&withdrawal.log, withdrawal.index)? else { continue };
+            let Some(viewed) = self.find_version_of_view(&withdrawal.log, withdrawal.index)? else { continue };
 
             // An imported version may be released again, so its withdrawal covers only the view that it names.
             if !viewed.may_return {
@@ -93,7 +93,7 @@ impl Withdrawals {
 
     /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.
     pub(super) fn serves_version_or_earlier(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
-        let Some(viewed) = self.version_of_view(log, index)? else { return Ok(false) };
+        let Some(viewed) = self.find_version_of_view(log, index)? else { return Ok(false) };
         let Some(served) = self.publisher.catalog().current_version(&viewed.uuid)?.live() else { return Ok(false) };
 
         let is_later_release = served.object.log != *log || served.object.index > index;
@@ -101,7 +101,7 @@ impl Withdrawals {
         Ok(viewed.covers(&served) && !has_returned)
     }
 
-    fn version_of_view(&self, log: &LogId, index: LeafIndex) -> Result<Option<ViewedVersion>, StoreError> {
+    fn find_version_of_view(&self, log: &LogId, index: LeafIndex) -> Result<Option<ViewedVersion>, StoreError> {
         let opening = match self.store.logs.opening(log, index) {
             Ok(Some(opening)) => opening,
             Ok(None) | Err(StoreError::UnknownLog { .. }) => return Ok(None),

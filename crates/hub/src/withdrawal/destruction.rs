@@ -104,7 +104,7 @@ struct Erasure {
 pub async fn destroy_when_due(service: Arc<Withdrawals>) {
     loop {
         let pass = || {
-            service.suppress_earlier_withdrawals()?;
+            service.backfill_suppression_list()?;
             service.destroy_due_copies(service.list_open_cases()?)
         };
         let next = cresset_tasks::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
@@ -119,27 +119,27 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
 
 impl Withdrawals {
     /// Destroys local or received versions, except those under a legal hold. Call it again for those once the hold ends.
-    pub fn destroy(
+    pub fn destroy_unless_held(
         &self,
         records: &[ObjectRecord],
         cause: EraseCause,
     ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         let mut outcomes = Vec::with_capacity(records.len());
         for records in records.chunks(LEAVES_PER_APPEND) {
-            outcomes.extend(self.destroy_batch(records, cause, UnheldCopies::Destroy)?);
+            outcomes.extend(self.destroy_or_hold_batch(records, cause, UnheldCopies::Destroy)?);
         }
         Ok(outcomes)
     }
 
     /// Destroys one batch of copies and logs that. A copy under a legal hold is only hidden, and the hold is logged.
-    fn destroy_batch(
+    fn destroy_or_hold_batch(
         &self,
         records: &[ObjectRecord],
         cause: EraseCause,
         unheld: UnheldCopies,
     ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         // The suppression list is computed from the content, so it has to be complete before the content goes.
-        self.publisher.suppressions().process_pending()?;
+        self.publisher.suppressions().record_pending_withdrawals_and_corrections()?;
         let _destroying = self.destroying.lock();
 
         // Decide for each copy, and collect the changes.
@@ -169,7 +169,7 @@ impl Withdrawals {
             return Ok(Some(DestructionOutcome::Destroyed));
         };
 
-        if let Some(hold) = self.legal_hold(&copy.object.uuid)? {
+        if let Some(hold) = self.find_legal_hold(&copy.object.uuid)? {
             self.hide_and_record_legal_hold(&record, &hold.ground, erasure)?;
             return Ok(Some(DestructionOutcome::Held(hold.ground)));
         }
@@ -196,7 +196,7 @@ impl Withdrawals {
         ground: &str,
         erasure: &mut Erasure,
     ) -> Result<(), StoreError> {
-        if self.is_ground_stated(record, ground)? {
+        if self.is_legal_ground_recorded(record, ground)? {
             return Ok(());
         }
         self.queue_erase_statement(record, erasure.cause, erasure.now, Some(ground.to_owned()), &mut erasure.update)?;
@@ -219,7 +219,7 @@ impl Withdrawals {
     }
 
     /// Whether this legal ground is the one that was last stated for a copy.
-    fn is_ground_stated(&self, record: &ObjectRecord, ground: &str) -> Result<bool, StoreError> {
+    fn is_legal_ground_recorded(&self, record: &ObjectRecord, ground: &str) -> Result<bool, StoreError> {
         let key = rows::key_for_leaf(STATED_GROUND, &record.object.log, record.object.index);
         Ok(rows::get::<String>(&self.store, &key)?.as_deref() == Some(ground))
     }
@@ -237,7 +237,7 @@ impl Withdrawals {
         update.cursors.push((key, kept_on.as_ref().map(codec::encode)));
 
         if record.origin != self.log.me {
-            let target = self.leaf_of(record)?;
+            let target = self.load_leaf_of_copy(record)?;
             let statement = SlotStatement::Erase { target, extent: ErasedExtent::Payload, cause, at, kept_on };
             update.statements.push(codec::encode(&statement));
         }
@@ -254,13 +254,13 @@ impl Withdrawals {
         let mut envelopes = Vec::new();
         let mut targets = Vec::new();
         for record in copies {
-            let views = self.publisher.catalog().views_of_copy(record)?;
+            let views = self.publisher.catalog().load_views_of_copy(record)?;
             envelopes.extend(views.iter().filter_map(|view| view.envelope));
 
             // An ERASE leaf is public, and must not reveal a direct delivery.
             let announced: Vec<LeafRef> = views.iter().filter(|view| !view.is_direct).map(|view| view.leaf).collect();
             if announced.is_empty() {
-                targets.push(self.leaf_of(record)?);
+                targets.push(self.load_leaf_of_copy(record)?);
             } else {
                 targets.extend(announced);
             }
@@ -325,7 +325,7 @@ impl Withdrawals {
     fn mark_confirmed(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, StoreError> {
         let _cases = self.cases.lock();
         let mut cases = match selection {
-            DestructionScope::Object(uuid) => self.cases_of(&uuid)?,
+            DestructionScope::Object(uuid) => self.list_cases_of_object(&uuid)?,
             DestructionScope::From(hub) => {
                 // A withdrawal for an error does not ask for the stored copy to be destroyed.
                 let is_requested = |case: &WithdrawalCase| case.object.is_none() || case.class.0 != Class::Error;
@@ -352,12 +352,12 @@ impl Withdrawals {
 
         self.store.envelopes.erase_envelopes(&plan.envelopes)?;
         self.close_cases(plan.finished)?;
-        self.destroy_batch(&plan.held, EraseCause::Withdrawn, UnheldCopies::Keep)?;
+        self.destroy_or_hold_batch(&plan.held, EraseCause::Withdrawn, UnheldCopies::Keep)?;
 
         // Handle local copies separately, because only they need the log writer.
         let (own, received): (Vec<_>, Vec<_>) = plan.due.into_iter().partition(|(case, _)| case.origin == self.log.me);
-        self.destroy_and_close(received, now)?;
-        self.destroy_and_close(own, now)?;
+        self.destroy_copies_and_close_cases(received, now)?;
+        self.destroy_copies_and_close_cases(own, now)?;
 
         Ok(plan.deadlines.first().copied())
     }
@@ -382,7 +382,7 @@ impl Withdrawals {
 
     /// Adds a case's envelope to `plan`, unless it must be kept until a person confirms. Returns whether it is kept.
     fn plan_envelope_deletion(&self, case: &WithdrawalCase, plan: &mut DestructionPlan) -> Result<bool, StoreError> {
-        let Some(envelope) = self.envelope_of(case)? else { return Ok(false) };
+        let Some(envelope) = self.find_envelope_digest(case)? else { return Ok(false) };
         if case.awaits_confirmation() && self.store.envelopes.holds_envelope(&envelope)? {
             return Ok(true);
         }
@@ -392,13 +392,13 @@ impl Withdrawals {
     }
 
     /// Destroys copies and closes their cases. A case stays open if a legal hold was placed meanwhile.
-    fn destroy_and_close(
+    fn destroy_copies_and_close_cases(
         &self,
         due: Vec<(WithdrawalCase, ObjectRecord)>,
         now: UnixSeconds,
     ) -> Result<(), ServiceError> {
         let (cases, copies): (Vec<WithdrawalCase>, Vec<ObjectRecord>) = due.into_iter().unzip();
-        let outcomes = self.destroy(&copies, EraseCause::Withdrawn)?;
+        let outcomes = self.destroy_unless_held(&copies, EraseCause::Withdrawn)?;
 
         let mut finished = Vec::new();
         for (case, outcome) in cases.into_iter().zip(outcomes) {
@@ -410,7 +410,7 @@ impl Withdrawals {
     }
 
     /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
-    fn envelope_of(&self, case: &WithdrawalCase) -> Result<Option<HeaderDigest>, StoreError> {
+    fn find_envelope_digest(&self, case: &WithdrawalCase) -> Result<Option<HeaderDigest>, StoreError> {
         let entry = self.store.logs.entry(&case.log, case.index)?;
         Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
     }

@@ -39,29 +39,29 @@ impl Withdrawals {
         let catalog = self.publisher.catalog();
         let mut views: Vec<(LogId, LeafIndex)> = rows::load_all(&self.store, EXPECTED)?;
         let follower = Follower::with_key(catalog.clone(), FEED);
-        let after = follower.position()?.unwrap_or(Cursor::START);
+        let after = follower.load_position()?.unwrap_or(Cursor::START);
         let page = catalog.changes_after(after, FEED_PAGE).next_page()?;
 
         // Only TLP:RED objects are delivered directly.
         for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
             let record = &change.record;
             if record.origin == self.log.me {
-                let direct = catalog.views_of_copy(record)?.into_iter().filter(|view| view.is_direct);
+                let direct = catalog.load_views_of_copy(record)?.into_iter().filter(|view| view.is_direct);
                 views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
             } else {
                 views.push((record.object.log, record.object.index));
             }
         }
 
-        self.index_bindings(views)?;
+        self.index_bindings_and_rewind_scan(views)?;
         if page.next != after {
-            follower.set_position(page.next)?;
+            follower.save_position(page.next)?;
         }
         Ok(page.more)
     }
 
     /// Stores, for each view and each class, the binding that its withdrawal would carry.
-    fn index_bindings(&self, views: Vec<(LogId, LeafIndex)>) -> Result<(), StoreError> {
+    fn index_bindings_and_rewind_scan(&self, views: Vec<(LogId, LeafIndex)>) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         for (log, index) in views {
             let Some(opening) = self.store.logs.opening(&log, index)? else { continue };

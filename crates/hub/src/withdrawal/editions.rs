@@ -6,7 +6,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::{WithdrawalCase, Withdrawals};
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::superseded;
 use crate::error::ServiceError;
 
@@ -18,11 +18,11 @@ const BATCH_MIN: usize = 4;
 impl Withdrawals {
     /// The current edition of each feed, with the hub that publishes it.
     pub fn list_current_feed_editions(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
-        Ok(self.publisher.catalog().list_feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
+        Ok(self.publisher.catalog().list_feed_candidates()?.into_iter().map(|record| (record.object, record.origin)).collect())
     }
 
     /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.
-    pub(super) fn pruned_editions(
+    pub(super) fn list_pruned_editions(
         &self,
         feed: &ObjectUuid,
         before: ObjectVersion,
@@ -31,7 +31,7 @@ impl Withdrawals {
         let Some(last) = catalog.last_pruned_version(feed)? else { return Ok(Vec::new()) };
 
         let mut pruned = Vec::new();
-        for record in own_versions(catalog, feed)? {
+        for record in load_own_versions(catalog, feed)? {
             let ObjectRef { version, log, index, .. } = record.object;
             if version <= last
                 && version < before
@@ -51,7 +51,7 @@ impl Withdrawals {
         feed: &ObjectUuid,
         select_needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
     ) -> Result<(), ServiceError> {
-        if self.legal_hold(feed)?.is_some() {
+        if self.find_legal_hold(feed)?.is_some() {
             return Ok(());
         }
 
@@ -62,7 +62,7 @@ impl Withdrawals {
             && let Some(last) = outdated.last()
         {
             self.publisher.catalog().record_pruned_version(feed, last.object.version)?;
-            self.destroy(&outdated, EraseCause::Retention)?;
+            self.destroy_unless_held(&outdated, EraseCause::Retention)?;
         }
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Withdrawals {
             let is_kept = matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted)
                 || superseded::is_hidden(&self.store, &record)?;
             // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
-            if is_kept && catalog.is_edition(&record)? {
+            if is_kept && catalog.is_feed_edition(&record)? {
                 copies.push(record);
             }
         }

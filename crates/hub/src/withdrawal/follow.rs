@@ -38,7 +38,7 @@ struct FoundLeaf<'l> {
 }
 
 /// The size of a log up to which its withdrawals are applied.
-pub(super) fn scanned_size(store: &Store, log: &LogId) -> Result<u64, StoreError> {
+pub(super) fn load_scan_position(store: &Store, log: &LogId) -> Result<u64, StoreError> {
     Ok(store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
 }
 
@@ -86,7 +86,7 @@ impl Withdrawals {
         intake: &CountedLock,
     ) -> Result<bool, StoreError> {
         let size = self.store.logs.log_size(log)?.0;
-        let start = scanned_size(&self.store, log)?;
+        let start = load_scan_position(&self.store, log)?;
         if start >= size {
             // Nothing is new. The log may even have become shorter, and the position must not stay beyond its end.
             self.rewind_scan_to(log, LeafIndex(size))?;
@@ -99,7 +99,7 @@ impl Withdrawals {
         // Another hub's withdrawals hide our copies. Our own are replayed, in case a crash or restore has undone
         // them.
         if origin.id != self.log.me {
-            self.apply_received(origin.id, log, size, found, intake)?;
+            self.apply_received_withdrawals(origin.id, log, size, found, intake)?;
             self.stop_fetching_erased(log, &entries, intake)?;
         } else if !self.try_apply_own_withdrawals(log, found, intake)? {
             // A local withdrawal is in progress. Keep the position, and scan this batch again later.
@@ -108,14 +108,14 @@ impl Withdrawals {
 
         // The position moves last, so that a crash repeats the batch.
         let next = start + entries.len() as u64;
-        self.set_scanned_size(log, next)?;
+        self.save_scan_position(log, next)?;
         Ok(!entries.is_empty() && next < size)
     }
 
     /// Stops fetching the envelopes whose destruction one of `entries` states.
     fn stop_fetching_erased(&self, log: &LogId, entries: &[Entry], intake: &CountedLock) -> Result<(), StoreError> {
         for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
-            self.stop_fetching(log, &entry.leaf, intake)?;
+            self.cancel_fetch_of_erased_envelope(log, &entry.leaf, intake)?;
         }
         Ok(())
     }
@@ -137,7 +137,7 @@ impl Withdrawals {
 
         // A local withdrawal in progress would look like one that a crash interrupted.
         let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
-        self.replay_own_leaves(log, withdrawals)?;
+        self.replay_own_withdrawal_leaves(log, withdrawals)?;
         Ok(true)
     }
 
@@ -173,7 +173,7 @@ impl Withdrawals {
     }
 
     /// Applies the withdrawals and supersessions in another hub's log to the copies here.
-    fn apply_received(
+    fn apply_received_withdrawals(
         &self,
         origin: HubId,
         log: &LogId,
@@ -188,9 +188,9 @@ impl Withdrawals {
         let _intake = intake.lock();
         let mut copies = Vec::new();
         for FoundLeaf { withdrawal, .. } in self.apply_and_remove_supersessions(origin, log, found)? {
-            copies.push((withdrawal, self.copy_at(&withdrawal.log, withdrawal.index)?));
+            copies.push((withdrawal, self.find_copy_at_leaf(&withdrawal.log, withdrawal.index)?));
         }
-        self.hide_and_open_cases(origin, log_size, self.extend_to_other_copies(copies)?)
+        self.hide_copies_and_open_cases(origin, log_size, self.extend_to_other_copies(copies)?)
     }
 
     /// Applies the leaves that only supersede their target, and returns the others.
@@ -203,7 +203,7 @@ impl Withdrawals {
         let mut superseded = Vec::new();
         let mut withdrawn = Vec::new();
         for found in found {
-            let target = self.target_of(&found.withdrawal)?;
+            let target = self.load_withdrawn_leaf(&found.withdrawal)?;
             if self.is_supersession(log, found.leaf, &target)? {
                 superseded.push(target);
             } else {
@@ -216,14 +216,14 @@ impl Withdrawals {
     }
 
     /// Applies withdrawals in the local log, and notes that their views need no supersession any more.
-    fn replay_own_leaves(&self, log: &LogId, found: Vec<FoundLeaf<'_>>) -> Result<(), StoreError> {
+    fn replay_own_withdrawal_leaves(&self, log: &LogId, found: Vec<FoundLeaf<'_>>) -> Result<(), StoreError> {
         let mut with_reasons = Vec::new();
         let mut ended = Vec::new();
         for FoundLeaf { index, withdrawal, .. } in found {
             let audit = self.store.logs.audit_part(log, index)?;
             let reason = audit.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
             with_reasons.push((withdrawal, reason.unwrap_or_default()));
-            ended.push(superseded::ended_row(&self.target_of(&withdrawal)?.leaf));
+            ended.push(superseded::build_ended_view_row(&self.load_withdrawn_leaf(&withdrawal)?.leaf));
         }
         if ended.is_empty() {
             return Ok(());
@@ -233,13 +233,13 @@ impl Withdrawals {
         self.store.cursors.change_cursors(ended)
     }
 
-    fn target_of(&self, withdrawal: &LoggedWithdrawal) -> Result<LeafRef, StoreError> {
+    fn load_withdrawn_leaf(&self, withdrawal: &LoggedWithdrawal) -> Result<LeafRef, StoreError> {
         let LoggedWithdrawal { log, index, .. } = *withdrawal;
         Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }
 
     /// Stops waiting for an envelope that its origin has destroyed, such as an edition of a feed that passed while this hub was away.
-    fn stop_fetching(&self, log: &LogId, erase: &Leaf, intake: &CountedLock) -> Result<(), StoreError> {
+    fn cancel_fetch_of_erased_envelope(&self, log: &LogId, erase: &Leaf, intake: &CountedLock) -> Result<(), StoreError> {
         let Some(index) = self.store.logs.index_of(log, &NodeHash(erase.binding.0))? else { return Ok(()) };
         let target = self.store.logs.entry(log, index)?.leaf;
         let _intake = intake.lock();
@@ -304,10 +304,10 @@ impl Withdrawals {
     }
 
     pub(super) fn rewind_scan_to(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-        if index.0 < scanned_size(&self.store, log)? { self.set_scanned_size(log, index.0) } else { Ok(()) }
+        if index.0 < load_scan_position(&self.store, log)? { self.save_scan_position(log, index.0) } else { Ok(()) }
     }
 
-    fn set_scanned_size(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
+    fn save_scan_position(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
         self.store.cursors.set_cursor(&format!("{FOLLOWED}/{log}"), &size.to_be_bytes())
     }
 }

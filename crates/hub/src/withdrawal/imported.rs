@@ -10,10 +10,10 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
-use super::follow::scanned_size;
+use super::follow::load_scan_position;
 use super::order::Reimport;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
-use crate::catalog::ownership::{accepted_versions, own_versions};
+use crate::catalog::ownership::{load_accepted_versions, load_own_versions};
 use crate::error::ServiceError;
 
 /// The requester recorded for withdrawals caused by a partner's transfer files.
@@ -50,9 +50,9 @@ impl Withdrawals {
         version: ObjectVersion,
         recipients: &BTreeSet<HubId>,
     ) -> Result<(), ServiceError> {
-        let mut earlier = own_versions(self.publisher.catalog(), uuid)?;
+        let mut earlier = load_own_versions(self.publisher.catalog(), uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        let mut views = self.publisher.catalog().views_of_copies(&earlier)?;
+        let mut views = self.publisher.catalog().load_views_of_copies(&earlier)?;
         views.retain(|view| !view.hubs.is_subset(recipients));
         if views.is_empty() {
             return Ok(());
@@ -69,7 +69,7 @@ impl Withdrawals {
 pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> Result<bool, StoreError> {
     let origin = arrival.origin;
     let new = arrival.object;
-    let mut others = accepted_versions(store, &new.uuid)?;
+    let mut others = load_accepted_versions(store, &new.uuid)?;
     others.retain(|record| record.origin == origin && record.object.version == new.version && record.object != new);
     if others.is_empty() {
         return Ok(true);
@@ -78,7 +78,7 @@ pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> R
     // The scan for withdrawals must have reached the last copy of this version.
     let in_log = others.iter().filter(|record| record.object.log == new.log).map(|record| record.object.index);
     let last_index = in_log.fold(new.index, Ord::max);
-    if scanned_size(store, &new.log)? < last_index.0 {
+    if load_scan_position(store, &new.log)? < last_index.0 {
         return Ok(false);
     }
 

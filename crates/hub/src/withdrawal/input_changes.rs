@@ -13,10 +13,10 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use super::class::is_stronger_class;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, rows};
 use crate::catalog::lineage::{self, LineageSource};
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::derived::dependents::{self, Dependent};
-use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, find_missing_restriction};
+use crate::publish::derived::{ALL_VERSIONS, RaisedParts, load_container_class, find_missing_restriction};
 
 /// Key of the time at which the feed was rewound, to discover the inputs of what earlier releases stored.
 pub(super) const REWOUND: &str = "withdrawal/cascade-rewound";
@@ -48,7 +48,7 @@ impl Withdrawals {
         let mut raised_by_input = BTreeMap::new();
         for dependent in dependents {
             // A withdrawn input takes the derived object with it. The class is the kind of reason.
-            if let Some(class) = self.input_withdrawal_class(&dependent)? {
+            if let Some(class) = self.find_input_withdrawal_class(&dependent)? {
                 self.withdraw_or_hide_dependent(&dependent, class, INPUT_WITHDRAWN)?;
                 continue;
             }
@@ -97,7 +97,7 @@ impl Withdrawals {
         dependent: &Dependent,
         raised: &RaisedParts,
     ) -> Result<Option<Class>, StoreError> {
-        if self.lacks_container_marking(dependent)? {
+        if self.lacks_restriction_of_input(dependent)? {
             return Ok(Some(Class::SourceProtection));
         }
 
@@ -118,7 +118,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        let versions = self.publisher.catalog().versions(&source.uuid)?;
+        let versions = self.publisher.catalog().load_version_history(&source.uuid)?;
         let had_content = versions.iter().any(|copy| copy.object.version == source.version && copy.units > 1);
         Ok(had_content && versions.last().is_some_and(|newest| newest.units == 1))
     }
@@ -136,7 +136,7 @@ impl Withdrawals {
         Ok(copies.iter().all(|copy| Some(copy.object.version) <= newest_then))
     }
 
-    fn input_withdrawal_class(
+    fn find_input_withdrawal_class(
         &self,
         Dependent { record, source, .. }: &Dependent,
     ) -> Result<Option<Class>, StoreError> {
@@ -146,14 +146,14 @@ impl Withdrawals {
         }
 
         // A version that this hub keeps was withdrawn from some hubs only, and the author's may not be among them.
-        let versions = own_versions(self.publisher.catalog(), &source.uuid)?;
+        let versions = load_own_versions(self.publisher.catalog(), &source.uuid)?;
         let is_kept =
             versions.iter().any(|own| own.object.version == source.version && own.standing == ObjectStatus::Own);
         Ok(if is_kept { None } else { class })
     }
 
     /// Whether the current version of a declared input has, as a whole, a restriction that the dependent lacks.
-    fn lacks_container_marking(&self, dependent: &Dependent) -> Result<bool, StoreError> {
+    fn lacks_restriction_of_input(&self, dependent: &Dependent) -> Result<bool, StoreError> {
         if !dependent.is_declared {
             return Ok(false);
         }
@@ -163,7 +163,7 @@ impl Withdrawals {
         let Some(later) = current.filter(|copy| copy.object.version > dependent.source.version) else {
             return Ok(false);
         };
-        let classes = container_class(catalog, &dependent.record)?.zip(container_class(catalog, &later)?);
+        let classes = load_container_class(catalog, &dependent.record)?.zip(load_container_class(catalog, &later)?);
         Ok(classes.is_some_and(|(derived, input)| find_missing_restriction(&derived, &input, self.log.now()).is_some()))
     }
 

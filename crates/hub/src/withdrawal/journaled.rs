@@ -14,7 +14,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
 
-use super::follow::scanned_size;
+use super::follow::load_scan_position;
 use super::order::DestructionRule;
 use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn, rows};
 use crate::catalog::views::ReleasedView;
@@ -52,14 +52,14 @@ impl JournaledWithdrawal {
     }
 }
 
-/// Completes the requests that [`Withdrawals::hide_unapplied`] returned, once the local log is up to date.
-pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<String>) {
+/// Completes the requests that [`Withdrawals::hide_copies_of_unapplied_requests`] returned, once the local log is up to date.
+pub(crate) async fn finish_unapplied_withdrawals(service: Arc<Withdrawals>, mut names: Vec<String>) {
     while !names.is_empty() {
         tokio::time::sleep(RETRY_PERIOD).await;
         cresset_tasks::block_in_place(|| {
             if service.has_scanned_own_log().unwrap_or(false) {
                 let log = |error: &_| tracing::warn!(%error, "a withdrawal from the journal cannot be logged yet");
-                names.retain(|name| service.complete_request(name).inspect_err(log).is_err());
+                names.retain(|name| service.complete_journaled_withdrawal(name).inspect_err(log).is_err());
             }
         });
     }
@@ -88,10 +88,10 @@ impl Withdrawals {
     }
 
     /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
-    pub(crate) fn hide_unapplied(&self) -> Result<Vec<String>, StoreError> {
+    pub(crate) fn hide_copies_of_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
         let names = self.list_unapplied_requests()?;
         // A hub must start on a full disk. A background job tries again.
-        for error in names.iter().filter_map(|name| self.hide_copies(name).err()) {
+        for error in names.iter().filter_map(|name| self.load_request_and_hide_copies(name).err()) {
             tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
         }
         Ok(names)
@@ -106,7 +106,7 @@ impl Withdrawals {
 
     /// Completes the requests that have waited for an opening. The caller has followed the local log to its end.
     pub(super) fn complete_waiting_requests(&self) -> Result<(), ServiceError> {
-        self.list_unapplied_requests()?.iter().try_for_each(|name| self.complete_request(name))
+        self.list_unapplied_requests()?.iter().try_for_each(|name| self.complete_journaled_withdrawal(name))
     }
 
     /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
@@ -114,13 +114,13 @@ impl Withdrawals {
         for name in self.store.cursors.cursor_names(ORDER)? {
             let stored = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))?;
             if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {
-                self.hide_copies(&name)?;
+                self.load_request_and_hide_copies(&name)?;
             }
         }
         Ok(())
     }
 
-    fn hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {
+    fn load_request_and_hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {
         let Some(stored) = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))? else {
             return Ok(None);
         };
@@ -137,13 +137,13 @@ impl Withdrawals {
 
     pub(super) fn has_scanned_own_log(&self) -> Result<bool, StoreError> {
         let log = &self.log.id;
-        Ok(self.log.writer.status().gate_open && scanned_size(&self.store, log)? >= self.store.logs.log_size(log)?.0)
+        Ok(self.log.writer.status().gate_open && load_scan_position(&self.store, log)? >= self.store.logs.log_size(log)?.0)
     }
 
     /// Appends any of a request's leaves that are missing from the recovered log, and adds it to the withdrawal register.
-    fn complete_request(&self, name: &str) -> Result<(), ServiceError> {
+    fn complete_journaled_withdrawal(&self, name: &str) -> Result<(), ServiceError> {
         let _ordering = self.ordering.read();
-        let Some(journaled) = self.hide_copies(name)? else { return Ok(()) };
+        let Some(journaled) = self.load_request_and_hide_copies(name)? else { return Ok(()) };
         let request = journaled.to_request();
 
         let mut views = self.exclude_withdrawn_views(&request, journaled.views)?;

@@ -28,12 +28,12 @@ pub struct LegalHold {
 
 impl Withdrawals {
     /// The hold on an object.
-    pub fn legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
+    pub fn find_legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
         rows::get(&self.store, &format!("{HOLD}{uuid}"))
     }
 
     /// All holds.
-    pub fn legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
+    pub fn list_legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
         rows::load_all(&self.store, HOLD)
     }
 
@@ -61,7 +61,7 @@ impl Withdrawals {
 
     /// Ends a hold. Copies that became due meanwhile are destroyed.
     pub fn release_hold(&self, uuid: &ObjectUuid) -> Result<LegalHold, ServiceError> {
-        let hold = self.legal_hold(uuid)?.ok_or_else(|| {
+        let hold = self.find_legal_hold(uuid)?.ok_or_else(|| {
             ServiceError::not_found_with_message(format!("object {} has no legal hold", uuid.hyphenated()))
                 .with_hint("`cresset legal-hold list` shows the holds")
         })?;

@@ -41,7 +41,7 @@ use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
 use super::follow::LoggedWithdrawal;
 use super::{Class, Withdrawals};
-use crate::catalog::ownership::{accepted_versions, own_versions, reimport_permission_row};
+use crate::catalog::ownership::{load_accepted_versions, load_own_versions, reimport_permission_row};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::is_append_accepted;
@@ -137,19 +137,19 @@ impl Withdrawals {
     }
 
     /// The hubs that received any version of a local object.
-    pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
-        let versions = own_versions(self.publisher.catalog(), uuid)?;
-        Ok(self.publisher.catalog().views_of_copies(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
+    pub fn list_recipient_hubs(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let versions = load_own_versions(self.publisher.catalog(), uuid)?;
+        Ok(self.publisher.catalog().load_views_of_copies(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
     }
 
     /// What [`Self::withdraw`] would cover. Changes nothing.
     pub fn preview_withdrawal(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        let records = self.publisher.catalog().own_copies(uuid)?;
+        let records = self.publisher.catalog().load_own_copies(uuid)?;
         if records.is_empty() {
             return Err(self.not_withdrawable_error(uuid)?);
         }
 
-        let views = self.publisher.catalog().views_of_copies(&records)?;
+        let views = self.publisher.catalog().load_views_of_copies(&records)?;
         Ok(LocalWithdrawalOutcome::from_scope(&records, views))
     }
 
@@ -182,7 +182,7 @@ impl Withdrawals {
         }
 
         // A publish that is still on hold would otherwise go out after the withdrawal.
-        queue::cancel_withdrawn(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
+        queue::cancel_or_refuse_matching_holds(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
@@ -193,7 +193,7 @@ impl Withdrawals {
         }
 
         // Log the withdrawal of every view, hide the local copies, and start to collect receipts.
-        let views = self.publisher.catalog().views_of_copies(&copies)?;
+        let views = self.publisher.catalog().load_views_of_copies(&copies)?;
         let logged = self.withdraw_views(request, &views, &copies)?;
 
         let mut outcome = LocalWithdrawalOutcome::from_scope(&copies, views);
@@ -208,7 +208,7 @@ impl Withdrawals {
     }
 
     fn own_copies_up_to(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut copies = self.publisher.catalog().own_copies(uuid)?;
+        let mut copies = self.publisher.catalog().load_own_copies(uuid)?;
         copies.retain(|copy| copy.object.version <= last);
         Ok(copies)
     }
@@ -216,7 +216,7 @@ impl Withdrawals {
     /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
     pub(crate) fn withdraw_late_history(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
         let Some(recall) = self.find_record(&copy.object.uuid)? else { return Ok(()) };
-        let mut views = self.publisher.catalog().history_views(copy)?;
+        let mut views = self.publisher.catalog().load_history_views(copy)?;
         views.retain(|view| !recall.contains_view(&view.leaf));
         if !views.is_empty() {
             let request = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
@@ -371,13 +371,13 @@ impl Withdrawals {
                 LoggedWithdrawal { log: record.object.log, index: record.object.index, class, at, needs_person };
             withdrawn.push((withdrawal, Some(record.clone())));
         }
-        self.hide_and_open_cases(self.log.me, log_size, withdrawn)
+        self.hide_copies_and_open_cases(self.log.me, log_size, withdrawn)
     }
 
     /// Explains why this hub has nothing to withdraw: the object is another hub's, still on hold, or unknown.
     fn not_withdrawable_error(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
-        if let Some(record) = accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
+        if let Some(record) = load_accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
             let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
             let message =
                 format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());

@@ -16,13 +16,13 @@ use crate::catalog::superseded::{self, SupersededScope, UnservedSuccessor};
 impl Withdrawals {
     /// Hides the predecessors of a received version that is refused or unreadable, including those that arrive later.
     /// The caller holds the ingest lock.
-    pub(crate) fn hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
-        self.record_successor(successor, marking)?;
-        self.cascade_successor_to_derived(successor)
+    pub(crate) fn hide_predecessors_and_queue_dependents(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
+        self.record_successor_and_hide_predecessors(successor, marking)?;
+        self.queue_dependents_of_superseded(successor)
     }
 
-    /// The first half of [`Self::hide_predecessors`], which leaves derived objects alone.
-    pub(crate) fn record_successor(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
+    /// The first half of [`Self::hide_predecessors_and_queue_dependents`], which leaves derived objects alone.
+    pub(crate) fn record_successor_and_hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, index } = *successor;
         let snapshot = self.log.membership.snapshot();
         let Some(origin) = snapshot.roster.hub_by_log(&log).map(|hub| hub.id) else { return Ok(()) };
@@ -39,17 +39,17 @@ impl Withdrawals {
         }
 
         let mut update = WithdrawalBatch::default();
-        self.hide_up_to(origin, &uuid, last, &mut update)?;
+        self.hide_versions_up_to(origin, &uuid, last, &mut update)?;
         self.commit_unless_empty(update)
     }
 
     /// The second half. A version that is held for review must be stored first, so that it can be compared.
-    pub(crate) fn cascade_successor_to_derived(&self, successor: &ObjectRef) -> Result<(), StoreError> {
+    pub(crate) fn queue_dependents_of_superseded(&self, successor: &ObjectRef) -> Result<(), StoreError> {
         let snapshot = self.log.membership.snapshot();
         let Some(origin) = snapshot.roster.hub_by_log(&successor.log) else { return Ok(()) };
 
         let mut update = WithdrawalBatch::default();
-        self.queue_derived_objects(origin.id, &successor.uuid, None, &mut update)?;
+        self.queue_dependents_check_or_hiding(origin.id, &successor.uuid, None, &mut update)?;
         self.commit_unless_empty(update)
     }
 
@@ -66,14 +66,14 @@ impl Withdrawals {
     /// may restrict something that derived objects, such as reports, still quote. So this queues in `update` either
     /// a check of those objects or their removal. `superseded_up_to` is the newest version that `update` itself
     /// records as replaced.
-    pub(super) fn queue_derived_objects(
+    pub(super) fn queue_dependents_check_or_hiding(
         &self,
         origin: HubId,
         uuid: &ObjectUuid,
         superseded_up_to: Option<ObjectVersion>,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        let versions = self.publisher.catalog().versions(uuid)?;
+        let versions = self.publisher.catalog().load_version_history(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor = UnservedSuccessor::find_for_copy(&self.store, &newest.object)?;
 
@@ -101,7 +101,7 @@ impl Withdrawals {
 
     /// Whether its owner has logged a copy as superseded.
     fn is_logged_as_superseded(&self, copy: &ObjectRecord) -> Result<bool, StoreError> {
-        match self.leaf_of(copy) {
+        match self.load_leaf_of_copy(copy) {
             Ok(view) => superseded::is_superseded_or_withdrawn(&self.store, &view.leaf),
             // A direct delivery can arrive before its leaf is mirrored.
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => Ok(false),
@@ -138,7 +138,7 @@ impl Withdrawals {
     /// Hides the versions up to `last` of an object from the hub `origin`, because a newer one has replaced them.
     /// The changes are added to `update`, and nothing is destroyed. Copies of the same UUID from other hubs are
     /// left alone.
-    pub(super) fn hide_up_to(
+    pub(super) fn hide_versions_up_to(
         &self,
         origin: HubId,
         uuid: &ObjectUuid,
@@ -191,7 +191,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        self.store.cursors.set_cursor(&superseded::hidden_key(&copy), &[])?;
+        self.store.cursors.set_cursor(&superseded::hidden_marker_key(&copy), &[])?;
         arrival.standing = ObjectStatus::Withdrawn;
         Ok(true)
     }
@@ -210,5 +210,5 @@ impl Withdrawals {
 
 fn hide_served(copy: &ObjectRef, update: &mut WithdrawalBatch) {
     update.standings.push((*copy, ObjectStatus::Withdrawn));
-    update.cursors.push((superseded::hidden_key(copy), Some(Vec::new())));
+    update.cursors.push((superseded::hidden_marker_key(copy), Some(Vec::new())));
 }

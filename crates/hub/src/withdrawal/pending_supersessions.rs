@@ -18,7 +18,7 @@ use crate::review::{self, ReviewQueueCase};
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// Logs what is missing, for as long as the node runs.
-pub(crate) async fn finish_supersessions(service: Arc<Withdrawals>) {
+pub(crate) async fn run_supersession_logging_loop(service: Arc<Withdrawals>) {
     loop {
         match cresset_tasks::block_in_place(|| service.log_supersessions()) {
             Ok(true) => service.publisher.supersession_signal().notified().await,
@@ -50,18 +50,18 @@ impl Withdrawals {
                 && let Some(record) = self.store.objects.object(&held.object)?
                 && let Ok(marking) = minicbor::decode(&record.marking)
             {
-                self.record_successor(&held.object, &marking)?;
+                self.record_successor_and_hide_predecessors(&held.object, &marking)?;
             }
 
             // A crash may have come between storing it and this step.
-            self.cascade_successor_to_derived(&held.object)?;
+            self.queue_dependents_of_superseded(&held.object)?;
         }
         Ok(())
     }
 
     fn hide_predecessors_of_lost(&self) -> Result<(), StoreError> {
         for successor in DeliveredSuccessor::find_lost(&self.store)? {
-            self.hide_predecessors(&successor.object, &successor.marking)?;
+            self.hide_predecessors_and_queue_dependents(&successor.object, &successor.marking)?;
         }
         Ok(())
     }
@@ -69,7 +69,7 @@ impl Withdrawals {
     fn hide_own_superseded(&self) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         for scope in SupersededScope::find_unlogged(&self.store, &self.log.id)? {
-            self.hide_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
+            self.hide_versions_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
         }
 
         if update.standings.is_empty() { Ok(()) } else { self.store.update(update) }
@@ -87,14 +87,14 @@ impl Withdrawals {
 
         let mut is_finished = true;
         for scope in &scopes {
-            is_finished &= self.log_superseded_views(scope)?;
+            is_finished &= self.log_and_hide_superseded_views(scope)?;
         }
         Ok(is_finished)
     }
 
     /// Logs the missing supersessions of one object, and hides its superseded version. Returns whether all are in
     /// the log.
-    fn log_superseded_views(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
+    fn log_and_hide_superseded_views(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
         let views = find_views_to_supersede(&self.publisher, scope)?;
         for views in views.chunks(LEAVES_PER_APPEND) {
             if !build_supersession_leaves(&self.publisher, views)?.is_empty() {
@@ -111,8 +111,8 @@ impl Withdrawals {
         }
 
         let mut update = WithdrawalBatch::default();
-        self.hide_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
-        update.cursors.push(scope.logged_row(&self.log.id));
+        self.hide_versions_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
+        update.cursors.push(scope.build_logged_scope_row(&self.log.id));
         self.store.update(update)?;
         Ok(true)
     }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
-use super::follow::scanned_size;
+use super::follow::load_scan_position;
 use super::{Class, LocalWithdrawalRequest, Withdrawals, rows};
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::counted_lock::CountedLock;
 use crate::error::ServiceError;
 use crate::publish::rebuild::pending::COPIES;
@@ -19,7 +19,7 @@ impl Withdrawals {
     /// After a restore from backup, this hub rebuilds its lost objects from its log and from other hubs. Some may
     /// have been withdrawn since they were published, so this applies those withdrawals to the rebuilt copies,
     /// which are listed under `COPIES`. Returns `false` if it has to wait for the log and be called again.
-    pub(crate) fn apply_to_rebuilt_copies(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
+    pub(crate) fn reapply_withdrawals_to_rebuilt_copies(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
         // Rebuilding may also have found what objects were derived from, so wake the task that checks those.
         self.cascading.notify_one();
 
@@ -40,7 +40,7 @@ impl Withdrawals {
         self.apply_journaled_requests_to(&copies)?;
 
         // Then those in the log. Only after that log the missing ones, so that none is logged twice.
-        if !self.rescan_own_log(first, intake)? {
+        if !self.rewind_and_reapply_withdrawals(first, intake)? {
             return Ok(false);
         }
 
@@ -55,26 +55,26 @@ impl Withdrawals {
     fn log_missing_withdrawals(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), ServiceError> {
         self.complete_waiting_requests()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
-            self.complete_withdrawals(&uuid)?;
-            self.compare_successors_with_rebuilt(&uuid, copies)?;
+            self.repeat_withdrawals_of_object(&uuid)?;
+            self.withdraw_overshared_rebuilt_versions(&uuid, copies)?;
         }
         Ok(())
     }
 
     /// Applies the withdrawals in this hub's log again, from `first` on. Returns whether the scan reached the end.
-    fn rescan_own_log(&self, first: LeafIndex, intake: &CountedLock) -> Result<bool, ServiceError> {
+    fn rewind_and_reapply_withdrawals(&self, first: LeafIndex, intake: &CountedLock) -> Result<bool, ServiceError> {
         {
             let _following = self.following.lock();
             self.rewind_scan_to(&self.log.id, first)?;
         }
         let size = self.store.logs.log_size(&self.log.id)?;
         while self.apply_withdrawals_from_logs(intake)? {}
-        Ok(scanned_size(&self.store, &self.log.id)? >= size.0)
+        Ok(load_scan_position(&self.store, &self.log.id)? >= size.0)
     }
 
     /// Repeats the withdrawals of an own object, so that they also cover the views that were unknown when they were
     /// logged.
-    fn complete_withdrawals(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
+    fn repeat_withdrawals_of_object(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
         // An imported version may have returned after its withdrawal.
         if self.publisher.catalog().is_imported(uuid)? {
             return Ok(());
@@ -97,7 +97,7 @@ impl Withdrawals {
     fn find_newest_withdrawn(&self, uuid: &ObjectUuid) -> Result<BTreeMap<Class, ObjectVersion>, ServiceError> {
         // Cases come oldest first, so the newest version of each class remains.
         let mut newest_by_class = BTreeMap::new();
-        for case in self.cases_of(uuid)? {
+        for case in self.list_cases_of_object(uuid)? {
             let Some(copy) = case.object else { continue };
 
             // Such a case may stem from a stricter version, which withdraws from some hubs only.
@@ -110,12 +110,12 @@ impl Withdrawals {
     }
 
     /// Withdraws each rebuilt version from the hubs that its successor, published after the restore, excludes.
-    fn compare_successors_with_rebuilt(
+    fn withdraw_overshared_rebuilt_versions(
         &self,
         uuid: &ObjectUuid,
         rebuilt: &BTreeSet<ObjectRef>,
     ) -> Result<(), ServiceError> {
-        let copies = own_versions(self.publisher.catalog(), uuid)?;
+        let copies = load_own_versions(self.publisher.catalog(), uuid)?;
         let versions = copies.chunk_by(|one, other| one.object.version == other.object.version);
 
         for (earlier, later) in versions.clone().zip(versions.skip(1)) {

@@ -11,7 +11,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, cascade, is_stronger_class, rows};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::error::ServiceError;
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 use crate::publish::rebuild::pending::{INPUTS, PendingInput};
 
 struct PendingRow {
@@ -30,7 +30,7 @@ impl Withdrawals {
 
         let mut has_arrivals = false;
         for of_version in pending.chunk_by(|one, other| one.input.derived == other.input.derived) {
-            has_arrivals |= self.resolve_inputs(of_version)?;
+            has_arrivals |= self.link_inputs_or_withdraw_derived(of_version)?;
         }
         Ok(has_arrivals)
     }
@@ -38,7 +38,7 @@ impl Withdrawals {
     /// After a restore from backup, links a derived object, such as a report, to the inputs that it was made from
     /// as they come back from other hubs. All `pending` rows belong to one derived version. Returns whether any
     /// input has arrived. If one was withdrawn and will never arrive, the derived object is withdrawn too.
-    fn resolve_inputs(&self, pending: &[PendingRow]) -> Result<bool, ServiceError> {
+    fn link_inputs_or_withdraw_derived(&self, pending: &[PendingRow]) -> Result<bool, ServiceError> {
         let Some(derived) = pending.first().map(|row| row.input.derived) else { return Ok(false) };
         let mut sources = BTreeSet::new();
         let mut resolved = Vec::new();
@@ -80,23 +80,23 @@ impl Withdrawals {
             Err(error) => return Err(error.into()),
         };
 
-        let source = self.source_at(&log, index)?;
+        let source = self.find_source_at_leaf(&log, index)?;
         if source.is_none()
             && let Some(case) = WithdrawalCase::get(&self.store, &log, index)?
         {
-            self.withdraw_with_input(derived, &case)?;
+            self.withdraw_derived_object(derived, &case)?;
         }
         Ok(source)
     }
 
     /// The version at a leaf, once a record of it is here. Only then does its withdrawal reach derived objects.
-    fn source_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<LineageSource>, StoreError> {
-        let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
+    fn find_source_at_leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<LineageSource>, StoreError> {
+        let Some((uuid, version)) = find_version_at_leaf(&self.store, log, index)? else { return Ok(None) };
         let copies = self.store.version_records(&uuid, version)?;
         Ok(copies.iter().find(|copy| copy.object.log == *log).map(LineageSource::from_record))
     }
 
-    fn withdraw_with_input(&self, derived: &ObjectRef, input: &WithdrawalCase) -> Result<(), ServiceError> {
+    fn withdraw_derived_object(&self, derived: &ObjectRef, input: &WithdrawalCase) -> Result<(), ServiceError> {
         // A stolen key must not have copies destroyed in this hub's name.
         let class = if input.awaits_confirmation() { Class::Error } else { input.class.0 };
 

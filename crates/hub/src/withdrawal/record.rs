@@ -100,7 +100,7 @@ impl WithdrawalRecord {
     }
 
     /// The withdrawn per-recipient views that a hub may hold or relay. It must not learn of direct views for others.
-    pub fn views_for(&self, hub: &HubId) -> Vec<(LogId, LeafIndex)> {
+    pub fn list_views_visible_to(&self, hub: &HubId) -> Vec<(LogId, LeafIndex)> {
         let views = self.views.values().filter(|(view, _)| !view.is_direct || view.hubs.contains(hub));
         views.map(|(view, _)| (view.leaf.log, view.leaf.index)).collect()
     }
@@ -122,7 +122,7 @@ impl WithdrawalRecord {
     /// Whether a hub has nothing more to report.
     pub fn is_settled_with(&self, hub: &HubId) -> bool {
         let receipt = self.reports.get(hub).and_then(|report| report.receipt.as_ref());
-        receipt.is_some_and(|receipt| *receipt <= Receipt::Revoked) || self.views_for(hub).is_empty()
+        receipt.is_some_and(|receipt| *receipt <= Receipt::Revoked) || self.list_views_visible_to(hub).is_empty()
     }
 }
 

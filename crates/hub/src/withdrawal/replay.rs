@@ -9,9 +9,9 @@ use cresset_provenance::objects::ObjectStatus;
 use super::follow::LoggedWithdrawal;
 use super::order::{DestructionRule, LocalWithdrawalRequest};
 use super::{Class, Withdrawals};
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::views::ReleasedView;
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 
 /// A request, as far as it can be reconstructed from the local log.
 struct ReplayedRequest {
@@ -31,7 +31,7 @@ impl Withdrawals {
         let mut unknown = Vec::new();
         for (withdrawal, reason) in found {
             let LoggedWithdrawal { log, index, class, at, .. } = withdrawal;
-            let Some((uuid, _)) = version_at(&self.store, &log, index)? else {
+            let Some((uuid, _)) = find_version_at_leaf(&self.store, &log, index)? else {
                 // We no longer know what this entry published. It may still come back from a hub that has not heard
                 // of the withdrawal, so it must be recorded anyway.
                 unknown.push((withdrawal, None));
@@ -52,14 +52,14 @@ impl Withdrawals {
 
         // Record the unknown ones, without a copy. The 0 stands for the log size, from which the daily limit on
         // withdrawals is computed.
-        self.hide_and_open_cases(self.log.me, 0, unknown)
+        self.hide_copies_and_open_cases(self.log.me, 0, unknown)
     }
 
     /// Hides and registers the views of a logged request that the register does not have yet.
     fn replay_request(&self, replayed: ReplayedRequest) -> Result<(), StoreError> {
         let ReplayedRequest { request, at, withdrawn_leaves } = replayed;
-        let records = own_versions(self.publisher.catalog(), &request.uuid)?;
-        let mut views = self.publisher.catalog().views_of_copies(&records)?;
+        let records = load_own_versions(self.publisher.catalog(), &request.uuid)?;
+        let mut views = self.publisher.catalog().load_views_of_copies(&records)?;
         views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
 
         let remaining = self.exclude_withdrawn_views(&request, views)?;
@@ -75,7 +75,7 @@ impl Withdrawals {
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
-        let records = own_versions(self.publisher.catalog(), &request.uuid)?;
+        let records = load_own_versions(self.publisher.catalog(), &request.uuid)?;
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
 
         if request.class != Class::SourceProtection {

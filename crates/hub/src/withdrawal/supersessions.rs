@@ -11,7 +11,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::Withdrawals;
 use crate::catalog::superseded;
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 use crate::log::records::LeafMaker;
 use crate::log::supersession;
 
@@ -39,8 +39,8 @@ impl Withdrawals {
 
             // Mark it as replaced, and note its encrypted message (envelope) and the object version that it
             // carried.
-            envelopes.push(self.end_view(view, &mut update)?);
-            if let Some((uuid, version)) = version_at(&self.store, &view.log, view.index)? {
+            envelopes.push(self.mark_superseded_and_cancel_fetch(view, &mut update)?);
+            if let Some((uuid, version)) = find_version_at_leaf(&self.store, &view.log, view.index)? {
                 let last = newest_by_object.entry(uuid).or_insert(version);
                 *last = version.max(*last);
             }
@@ -54,8 +54,8 @@ impl Withdrawals {
 
         // Hide each object up to its newest superseded version, and check what is derived from it.
         for (uuid, last) in newest_by_object {
-            self.hide_up_to(origin, &uuid, last, &mut update)?;
-            self.queue_derived_objects(origin, &uuid, Some(last), &mut update)?;
+            self.hide_versions_up_to(origin, &uuid, last, &mut update)?;
+            self.queue_dependents_check_or_hiding(origin, &uuid, Some(last), &mut update)?;
         }
 
         // Delete the envelopes, write the changes, and wake the task that checks derived objects.
@@ -66,8 +66,8 @@ impl Withdrawals {
     }
 
     /// Marks a view as ended, stops fetching it, and returns its envelope.
-    fn end_view(&self, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<HeaderDigest, StoreError> {
-        update.cursors.push(superseded::ended_row(&view.leaf));
+    fn mark_superseded_and_cancel_fetch(&self, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<HeaderDigest, StoreError> {
+        update.cursors.push(superseded::build_ended_view_row(&view.leaf));
         let envelope = HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0);
         self.store.queues.remove_inbox(&view.log, view.index)?;
         Ok(envelope)
@@ -75,7 +75,7 @@ impl Withdrawals {
 
     /// Acknowledges the end of a received copy, because an auditor expects an answer to every WITHDRAW.
     fn acknowledge_view(&self, origin: HubId, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
-        if origin != self.log.me && self.copy_at(&view.log, view.index)?.is_some() {
+        if origin != self.log.me && self.find_copy_at_leaf(&view.log, view.index)?.is_some() {
             update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
         }
         Ok(())

@@ -5,7 +5,7 @@ use cresset_provenance::objects::{NewObject, ObjectRef};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::{Withdrawals, is_withdrawn};
-use crate::suppression::pending_rows;
+use crate::suppression::build_pending_rows;
 
 /// Key of a row that exists once withdrawals from earlier releases have been added to the suppression list.
 const BACKFILLED: &str = "suppression/backfilled";
@@ -30,7 +30,7 @@ impl Withdrawals {
     }
 
     /// Backfills the suppression list with copies that an earlier release withdrew but did not destroy.
-    pub(super) fn suppress_earlier_withdrawals(&self) -> Result<(), StoreError> {
+    pub(super) fn backfill_suppression_list(&self) -> Result<(), StoreError> {
         if self.store.cursors.cursor(BACKFILLED)?.is_some() {
             return Ok(());
         }
@@ -43,7 +43,7 @@ impl Withdrawals {
         }
 
         if !copies.is_empty() {
-            self.store.cursors.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
+            self.store.cursors.change_cursors(build_pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
             self.publisher.suppressions().mark_pending();
         }
         self.store.cursors.set_cursor(BACKFILLED, &[1])

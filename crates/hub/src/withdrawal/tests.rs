@@ -111,7 +111,7 @@ fn copies(hub: &HubServices, number: u8) -> usize {
 
 /// What a hub would answer the owner.
 fn receipt(owner: &HubServices, hub: &HubServices, number: u8) -> Receipt {
-    let views = owner.withdrawals.find_record(&id(number)).unwrap().unwrap().views_for(&hub.log.me);
+    let views = owner.withdrawals.find_record(&id(number)).unwrap().unwrap().list_views_visible_to(&hub.log.me);
     views.iter().map(|(log, index)| hub.withdrawals.receipt_for_leaf(log, *index).unwrap()).max().unwrap()
 }
 
@@ -262,7 +262,7 @@ async fn a_red_withdrawal_is_recognised_by_its_recipient_alone_even_before_the_d
     replicate(owner, &outsider);
     assert_eq!((is_served(&peer, 1), receipt(owner, &peer, 2)), (false, Receipt::NoCopy));
     assert!(outsider.withdrawals.list_cases().unwrap().is_empty());
-    assert!(owner.withdrawals.find_record(&id(1)).unwrap().unwrap().views_for(&outsider.log.me).is_empty());
+    assert!(owner.withdrawals.find_record(&id(1)).unwrap().unwrap().list_views_visible_to(&outsider.log.me).is_empty());
 
     under_way.into_iter().for_each(|received| drop(receive_envelope(&peer.ingest, received)));
     work(&peer);
@@ -377,7 +377,7 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let owner = &hub.services;
     publish(&hub, event(1, 100, "tlp:red", "tlp:red"), Some("EE")).await;
     let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
-    let view = owner.catalog.views_of_copy(&record).unwrap().remove(0);
+    let view = owner.catalog.load_views_of_copy(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
     cresset_tasks::block_in_place(|| owner.withdrawals.confirm_and_destroy(DestructionScope::Object(id(1)))).unwrap();
     let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();

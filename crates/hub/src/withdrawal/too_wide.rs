@@ -11,7 +11,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::load_release_table;
-use crate::catalog::views::{ReleasedView, to_planned_order};
+use crate::catalog::views::{ReleasedView, reorder_container_first};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
 use crate::publish::release::unconfirmed::UnconfirmedWithdrawal;
@@ -54,8 +54,8 @@ impl Withdrawals {
         let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
         // Versions published before the upgrade must not be withdrawn without the operator's knowledge.
-        if follower.position()?.is_none() {
-            follower.set_position(catalog.feed_head()?)?;
+        if follower.load_position()?.is_none() {
+            follower.save_position(catalog.feed_head()?)?;
             return Ok(false);
         }
 
@@ -69,7 +69,7 @@ impl Withdrawals {
 
     /// Carries out the withdrawals that wait for a confirmation, and returns their objects.
     pub fn confirm_overshare_withdrawals(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
-        let objects = self.publisher.unconfirmed_withdrawals()?;
+        let objects = self.publisher.list_unconfirmed_withdrawals()?;
         for uuid in &objects {
             if let Some(record) = self.publisher.catalog().current_version(uuid)?.live() {
                 self.withdraw_from_excluded_hubs(&record, Confirmation::Given)?;
@@ -78,9 +78,9 @@ impl Withdrawals {
         Ok(objects)
     }
 
-    /// See [`Publisher::unconfirmed_withdrawals`](crate::publish::Publisher::unconfirmed_withdrawals).
+    /// See [`Publisher::list_unconfirmed_withdrawals`](crate::publish::Publisher::list_unconfirmed_withdrawals).
     pub fn list_unconfirmed(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
-        Ok(self.publisher.unconfirmed_withdrawals()?)
+        Ok(self.publisher.list_unconfirmed_withdrawals()?)
     }
 
     /// Withdraws the earlier views that a local version shows to be too wide, unless that waits for a confirmation.
@@ -102,7 +102,7 @@ impl Withdrawals {
 
         // Compare the recorded release decisions, to find the hubs that lose something.
         let Some(table) = load_release_table(catalog, new)? else { return Ok(()) };
-        let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| to_planned_order(view.units())));
+        let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| reorder_container_first(view.units())));
         let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
 
         // Usually nothing waits for an operator's confirmation, so withdraw at once.
@@ -122,7 +122,7 @@ impl Withdrawals {
         {
             // The wait is for this very version, and nobody has confirmed. It applies only while the hub can
             // publish.
-            return self.postpone_withdrawal(new, &earlier, &excluded);
+            return self.queue_derived_and_postpone_withdrawal(new, &earlier, &excluded);
         }
 
         self.withdraw_from_hubs(new, &earlier, &excluded)?;
@@ -142,7 +142,7 @@ impl Withdrawals {
         }
         let uuid = new.object.uuid;
         let version = new.object.version;
-        let views = self.find_too_wide_views(new, earlier, excluded)?;
+        let views = self.find_overshared_views(new, earlier, excluded)?;
         self.queue_derived_from_views(uuid, &views)?;
 
         let reason = format!("version {version} has a stricter marking");
@@ -152,29 +152,29 @@ impl Withdrawals {
     }
 
     /// Leaves a withdrawal to an operator's confirmation. The derived objects do not wait for that.
-    fn postpone_withdrawal(
+    fn queue_derived_and_postpone_withdrawal(
         &self,
         new: &ObjectRecord,
         earlier: &[ObjectRecord],
         excluded: &BTreeSet<HubId>,
     ) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
-        let views = self.find_too_wide_views(new, earlier, excluded)?;
+        let views = self.find_overshared_views(new, earlier, excluded)?;
         self.queue_derived_from_views(uuid, &views)?;
         tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
         Ok(())
     }
 
     /// The views of the versions before `new` that one of the `excluded` hubs may hold.
-    fn find_too_wide_views(
+    fn find_overshared_views(
         &self,
         new: &ObjectRecord,
         earlier: &[ObjectRecord],
         excluded: &BTreeSet<HubId>,
     ) -> Result<Vec<ReleasedView>, ServiceError> {
         let catalog = self.publisher.catalog();
-        let mut views = catalog.views_of_copies(earlier)?;
-        let pruned = catalog.views_of_copies(&self.pruned_editions(&new.object.uuid, new.object.version)?)?;
+        let mut views = catalog.load_views_of_copies(earlier)?;
+        let pruned = catalog.load_views_of_copies(&self.list_pruned_editions(&new.object.uuid, new.object.version)?)?;
         views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));
 
         // Also withdraw unreleased versions, because a restore that loses the new version would serve them again. Unknown

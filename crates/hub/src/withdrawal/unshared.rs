@@ -44,13 +44,13 @@ pub(super) fn resolve_targets<'l>(
 
     // A binding is derived from its target's opening, so the remaining targets can be found by trying those.
     if !unopened.is_empty() {
-        found.extend(scan_generations(store, generations, unopened)?);
+        found.extend(find_targets_in_logs(store, generations, unopened)?);
     }
     Ok(found)
 }
 
 /// Searches each stored log generation for the leaves from whose openings these bindings derive.
-fn scan_generations(
+fn find_targets_in_logs(
     store: &Store,
     generations: impl Iterator<Item = LogId>,
     mut unopened: Vec<Binding>,
@@ -59,7 +59,7 @@ fn scan_generations(
 
     let mut found = Vec::new();
     for generation in generations {
-        match scan_openings(store, generation, &unopened) {
+        match find_targets_by_binding(store, generation, &unopened) {
             Err(StoreError::UnknownLog { .. }) => {}
             targets => found.extend(targets?),
         }
@@ -68,7 +68,7 @@ fn scan_generations(
 }
 
 /// Finds the never-shared versions that were withdrawn, by computing their possible bindings. `bindings` must be sorted.
-fn scan_openings(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
+fn find_targets_by_binding(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
     let mut found = Vec::new();
     let mut from = LeafIndex(0);
     loop {

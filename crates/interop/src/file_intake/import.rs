@@ -1,12 +1,12 @@
 //! Converts a user's file of any kind into a document of a registered format.
 
 use crate::file_intake::list::{self, ColumnChoice, ImportedList, ListFileKind, ListLayout};
-use crate::file_intake::unsupported::{AS_FILE, refuse_known_binaries};
+use crate::file_intake::unsupported::{AS_FILE, refuse_unsupported_file_types};
 use crate::formats::extract::{self, CodePage, LegacyText};
 use crate::formats::feed::FeedOptions;
 use crate::formats::files::{FILE_BYTES_MAX, FileKind, guess_rule_kind};
 use crate::formats::format::Format;
-use crate::formats::intake::{FileSample, IntakeError, decode, is_empty_json_or_xml};
+use crate::formats::intake::{FileSample, IntakeError, decode, is_blank_or_json_or_xml};
 use crate::formats::misp::{self, MispFormat};
 use crate::formats::registry::Formats;
 
@@ -145,8 +145,8 @@ impl Formats {
         let file_name = about.file_name.unwrap_or_default();
         let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
         let detected = match about.format {
-            Some(name) => self.decode_as_format(name, file, options, bytes_max)?,
-            None => self.detect_format(file, options, bytes_max)?,
+            Some(name) => self.read_as_named_format(name, file, options, bytes_max)?,
+            None => self.read_as_detected_format(file, options, bytes_max)?,
         };
 
         // A list is a finished document by now. Other text must still be checked and wrapped in its format.
@@ -161,7 +161,7 @@ impl Formats {
     }
 
     /// Decodes a file whose format the publisher has named.
-    fn decode_as_format(
+    fn read_as_named_format(
         &self,
         name: &str,
         file: Vec<u8>,
@@ -184,7 +184,7 @@ impl Formats {
     }
 
     /// Decodes a file, and recognises its format by its content.
-    fn detect_format(
+    fn read_as_detected_format(
         &self,
         file: Vec<u8>,
         options: list::ListReadOptions<'_>,
@@ -194,7 +194,7 @@ impl Formats {
         if list::is_archive_document_or_mail(&file) {
             return import_as_list(&file, options, true).map(DetectedFile::Imported);
         }
-        refuse_known_binaries(&file)?;
+        refuse_unsupported_file_types(&file)?;
         let text = decode(file, bytes_max)?;
         if list::is_archive_document_or_mail(&text) {
             return import_as_list(&text, options, true).map(DetectedFile::Imported);
@@ -204,18 +204,18 @@ impl Formats {
         if options.feed.is_some() {
             self.refuse_document_as_feed(&text)?;
         }
-        self.detect_text_format(text, options)
+        self.read_text_as_detected_format(text, options)
     }
 
     /// Recognises decoded text as a registered format, or else as a list or rules.
-    fn detect_text_format(
+    fn read_text_as_detected_format(
         &self,
         text: Vec<u8>,
         options: list::ListReadOptions<'_>,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         // A vendor's README can quote rules beside its indicators, so Markdown is never taken for a rule file.
         if let Some(format) = self.recognise(&text)
-            && !is_markdown(&text)
+            && !has_heading_and_code_block(&text)
         {
             if format.media_type() == FileKind::File.media_type() {
                 return Ok(DetectedFile::Imported((ImportedDocument::new(format, text), None)));
@@ -225,16 +225,16 @@ impl Formats {
 
         if list::is_n6_stix1_or_openioc(&text) {
             list_to_document(list::import_list_file(&text, options)?).map(DetectedFile::Imported)
-        } else if is_empty_json_or_xml(&text) {
+        } else if is_blank_or_json_or_xml(&text) {
             Ok(DetectedFile::Unwrapped(&MispFormat, self.check_as_misp(text)?))
         } else {
-            self.detect_list_or_rules(text, options)
+            self.read_as_list_or_rules(text, options)
         }
     }
 
     fn refuse_document_as_feed(&self, text: &[u8]) -> Result<(), IntakeError> {
         // A document of any format can carry the fields of a record too.
-        if self.recognise(text).is_some() || (is_empty_json_or_xml(text) && !list::is_n6_stix1_or_openioc(text)) {
+        if self.recognise(text).is_some() || (is_blank_or_json_or_xml(text) && !list::is_n6_stix1_or_openioc(text)) {
             let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
             return Err(IntakeError::new(cause, "check that the download is not an error page"));
         }
@@ -242,13 +242,13 @@ impl Formats {
     }
 
     /// Reads unrecognised text as a list. A damaged rule file goes to its format instead, which reports its error.
-    fn detect_list_or_rules(
+    fn read_as_list_or_rules(
         &self,
         text: Vec<u8>,
         options: list::ListReadOptions<'_>,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         let rule_kind = match guess_rule_kind(&text, Some(options.file_name)) {
-            Some(kind) if options.feed.is_none() && !is_markdown(&text) => Some(kind),
+            Some(kind) if options.feed.is_none() && !has_heading_and_code_block(&text) => Some(kind),
             _ => None,
         };
 
@@ -377,7 +377,7 @@ fn import_as_list(
     options: list::ListReadOptions<'_>,
     may_be_report: bool,
 ) -> Result<DocumentWithLayout<'static>, IntakeError> {
-    refuse_known_binaries(text)?;
+    refuse_unsupported_file_types(text)?;
     if text.contains(&0) && !list::is_archive_document_or_mail(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
@@ -425,7 +425,7 @@ fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, I
 }
 
 /// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.
-fn is_markdown(text: &[u8]) -> bool {
+fn has_heading_and_code_block(text: &[u8]) -> bool {
     let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
     let has_heading =
         [&b"# "[..], b"## ", b"= ", b":toc:"].iter().any(|start| text.trim_ascii_start().starts_with(start));

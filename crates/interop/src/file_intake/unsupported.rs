@@ -19,7 +19,7 @@ const SIGNATURES: [(&[u8], &str); 10] = [
     (b"alert ", "a Suricata or Snort rule file"),
 ];
 
-pub(super) fn refuse_known_binaries(file: &[u8]) -> Result<(), IntakeError> {
+pub(super) fn refuse_unsupported_file_types(file: &[u8]) -> Result<(), IntakeError> {
     let has_stream = |name: &str| {
         let name: Vec<u8> = name.encode_utf16().flat_map(u16::to_le_bytes).collect();
         file.windows(name.len()).any(|window| window == name)

@@ -11,7 +11,7 @@ use ipnet::IpNet;
 
 use crate::formats::benign::Guard;
 use crate::formats::indicator::{Indicator, extract_observables, indicators};
-use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, rules_for_value};
+use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, build_rules_for_value};
 use crate::formats::misp::warninglist::WarningLists;
 use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
@@ -165,13 +165,13 @@ fn assign_rules_to_first(values: &mut Vec<BlockListValue>, type_name: &str, patt
 /// Converts an observable for text lists and zones, without Suricata rules. `None` if lists have no values of its kind.
 fn to_list_value(observable: &Observable, type_name: &str) -> Option<BlockListValue> {
     let value = strip_port(observable);
-    let kind = kind_of(&value)?;
+    let kind = classify_list_value(&value)?;
     let text = value.to_string();
 
     let form = BlockListForm {
         kind: find_name_index(&KINDS, kind),
         in_text: is_safe_list_line(&text),
-        in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
+        in_zone: kind == "ip" || (kind == "domain" && is_safe_rpz_name(&text)),
         covers_subdomains: kind == "domain" && !type_name.starts_with("hostname"),
         ..BlockListForm::NONE
     };
@@ -201,7 +201,7 @@ impl BlockListSyntax {
             }
             Self::Suricata => {
                 let value = if pattern.is_empty() { text } else { pattern };
-                lines.extend(form.rule_type().and_then(|type_name| rules_for_value(type_name, value)));
+                lines.extend(form.rule_type().and_then(|type_name| build_rules_for_value(type_name, value)));
             }
             Self::Text | Self::Rpz => {}
         }
@@ -262,7 +262,7 @@ fn strip_port(value: &Observable) -> Observable {
     }
 }
 
-fn kind_of(value: &Observable) -> Option<&'static str> {
+fn classify_list_value(value: &Observable) -> Option<&'static str> {
     Some(match value {
         Observable::Address(_) | Observable::Network(_) => "ip",
         Observable::Domain(_) => "domain",
@@ -294,7 +294,7 @@ fn is_safe_list_line(text: &str) -> bool {
     starts_plainly && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-fn is_zone_name(name: &str) -> bool {
+fn is_safe_rpz_name(name: &str) -> bool {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
     // Below `rpz-ip`, `rpz-client-ip` and the like, a name would block something else.
     let is_trigger = name.rsplit('.').next().is_some_and(|top| top.starts_with("rpz-"));
@@ -371,7 +371,7 @@ mod tests {
             ("filename", "invoice.exe"),
             ("email-attachment", "invoice.exe"),
         ] {
-            assert_eq!(Some(written(BlockListSyntax::Suricata, type_name, value)), rules_for_value(type_name, value));
+            assert_eq!(Some(written(BlockListSyntax::Suricata, type_name, value)), build_rules_for_value(type_name, value));
         }
         assert_eq!(written(BlockListSyntax::Suricata, "domain|ip", "evil.example|203.0.113.7").lines().count(), 4);
     }

@@ -216,7 +216,7 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
     // Detection systems must never act on a victim or bystander.
     let is_protected = matches!(unit.marking.identifier_role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
     Some(Indicator {
-        uuid: unit.uuid.unwrap_or_else(|| derived_uuid(&share.uuid, &format!("{type_name} {value}"))),
+        uuid: unit.uuid.unwrap_or_else(|| derive_name_based_uuid(&share.uuid, &format!("{type_name} {value}"))),
         type_name: type_name.to_owned(),
         value,
         observables,
@@ -277,7 +277,7 @@ impl<'u> FieldsByRole<'u> {
 }
 
 /// Derives a UUID for an item that has none. It can confirm a guess of `name`, so never show it without `name`.
-pub(crate) fn derived_uuid(around: &ObjectUuid, name: &str) -> ObjectUuid {
+pub(crate) fn derive_name_based_uuid(around: &ObjectUuid, name: &str) -> ObjectUuid {
     ObjectUuid(Uuid::new_v5(&Uuid::from_bytes(around.0), name.as_bytes()).into_bytes())
 }
 

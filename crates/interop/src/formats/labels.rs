@@ -25,10 +25,10 @@ pub fn read_labels(native: &[u8]) -> Result<Vec<MarkedDocument>, ParseError> {
     }
     let document = json::parse(native)?;
     let marked = match &document {
-        it if csaf::is_csaf(it) => csaf::read_document(it)?,
-        it if stix::is_stix(it) => stix::read_document(it)?,
+        it if csaf::is_csaf(it) => csaf::read_document_labels(it)?,
+        it if stix::is_stix(it) => stix::read_document_markings(it)?,
         it if iep::is_policy(it) => iep::read_document(it)?,
-        it if intelmq::is_intelmq(it) => intelmq::read_document(it)?,
+        it if intelmq::is_intelmq(it) => intelmq::read_document_labels(it)?,
         it => return misp::read_labels(it),
     };
     Ok(vec![marked])

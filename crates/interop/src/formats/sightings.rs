@@ -22,7 +22,7 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_object,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_intelligence_object,
     new_unit,
 };
 use crate::values::json::{DocumentBuilder, quote_json_string};
@@ -141,7 +141,7 @@ pub fn batch(uuid: ObjectUuid, created_at: UnixSeconds, exercise: bool, sighting
 
     let units: Units = std::iter::once(container).chain(sightings.iter().map(build_sighting_unit)).collect();
     let native = serialise_units(&units).unwrap_or_default();
-    new_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(created_at.0), marking, units, &native)
+    new_intelligence_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(created_at.0), marking, units, &native)
 }
 
 fn build_sighting_unit(marked: &MarkedSighting) -> Unit {

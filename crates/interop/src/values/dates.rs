@@ -81,7 +81,7 @@ impl StatedDates {
             // Times of the activity itself are kept as a period, here of a single instant.
             "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
             | "aware_at" => {
-                let time = parse_stated_time(field).filter(|time| is_observation(unit, field, *time))?;
+                let time = parse_stated_time(field).filter(|time| is_observation_time(unit, field, *time))?;
                 return Some(Self { reported: None, observed: Some((time, time)) });
             }
             "text" if matches!(unit.type_name.as_str(), "sigma" | "yara") => (OF_PART, parse_rule_date(&text(field)?)?),
@@ -121,7 +121,7 @@ fn is_stix_property(field: &Attribute) -> bool {
     keys(field).next() == Some("objects") && keys(field).count() == 2
 }
 
-fn is_observation(unit: &Unit, field: &Attribute, time: u64) -> bool {
+fn is_observation_time(unit: &Unit, field: &Attribute, time: u64) -> bool {
     // STIX's values repeat their object's times, and an indicator's validity. Galaxies describe other activity.
     if is_derived(field) || unit.type_name.starts_with("Galaxy") {
         return false;

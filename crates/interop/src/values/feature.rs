@@ -89,7 +89,7 @@ impl CommonFiles {
         let mut files = Self { tools: BTreeSet::new(), sections: BTreeSet::new() };
         for unit in units.of_kind(UnitKind::Object) {
             if describes_publicly_available_file(&unit, "description") {
-                files.tools.extend(stix_object_path_step(&unit).cloned());
+                files.tools.extend(find_enclosing_stix_object(&unit).cloned());
             }
             if SECTION_OBJECTS.contains(&unit.type_name.as_str()) {
                 files.sections.extend(find_enclosing_member(&unit, "Object").cloned());
@@ -101,7 +101,7 @@ impl CommonFiles {
     /// Whether a unit is about a common file, by its own comment or by the element around it.
     fn contains_unit(&self, unit: &Unit) -> bool {
         describes_publicly_available_file(unit, "comment")
-            || stix_object_path_step(unit).is_some_and(|object| self.tools.contains(object))
+            || find_enclosing_stix_object(unit).is_some_and(|object| self.tools.contains(object))
             || find_enclosing_member(unit, "Object").is_some_and(|object| self.sections.contains(object))
     }
 }
@@ -128,19 +128,19 @@ pub fn citations(schema: &dyn Schema, units: &Units) -> BTreeSet<usize> {
     // In STIX, converters keep MISP's type and category as labels, which are units of their own.
     let is_citing = |unit: &Unit| texts(schema, unit, FieldRoles::LABEL).any(|label| CITING_LABELS.contains(&&*label));
     let labels = units.of_kind(UnitKind::Tag).filter(|unit| is_citing(unit));
-    let labelled = BTreeSet::from_iter(labels.filter_map(|unit| stix_object_path_step(&unit).cloned()));
+    let labelled = BTreeSet::from_iter(labels.filter_map(|unit| find_enclosing_stix_object(&unit).cloned()));
     let is_citation = |unit: &Unit| match unit.type_name.as_str() {
         "link" => true,
         "url" | "uri" => {
             find_field_by_key(unit, "category").and_then(text).is_some_and(|category| category == "External analysis")
-                || stix_object_path_step(unit).is_some_and(|object| labelled.contains(object))
+                || find_enclosing_stix_object(unit).is_some_and(|object| labelled.contains(object))
         }
         _ => false,
     };
     units.iter().enumerate().filter(|(_, unit)| is_citation(unit)).map(|(position, _)| position).collect()
 }
 
-fn stix_object_path_step(unit: &Unit) -> Option<&PathStep> {
+fn find_enclosing_stix_object(unit: &Unit) -> Option<&PathStep> {
     match unit.attributes.first()?.path.as_slice() {
         [PathStep::Key(list), object, ..] if list == "objects" => Some(object),
         _ => None,
@@ -163,7 +163,7 @@ fn collect_unit_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature
     }
 
     for topic in topics(schema, unit) {
-        if let Some(effect) = weigh_topic(&topic, unit) {
+        if let Some(effect) = classify_topic_effect(&topic, unit) {
             features.push((ObjectFeature::Topic(topic), effect));
         }
     }
@@ -178,7 +178,7 @@ fn collect_unit_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature
 }
 
 /// Says how strongly a topic relates the unit's object to others. `None` for vulnerabilities and products.
-fn weigh_topic(topic: &Topic, unit: &Unit) -> Option<OccurrenceEffect> {
+fn classify_topic_effect(topic: &Topic, unit: &Unit) -> Option<OccurrenceEffect> {
     let relates = match topic.kind {
         TopicKind::Vulnerability | TopicKind::Product => return None,
         // STIX's `tool` is legitimate software, but ATT&CK and MISP's galaxies also list malware under that type.
@@ -215,7 +215,7 @@ fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeatu
 fn has_third_party_host(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
     match value {
         Observable::Mailbox(_) => true,
-        Observable::Url(_) => stix_object_path_step(unit).is_some() && !schema.is_for_detection(unit),
+        Observable::Url(_) => find_enclosing_stix_object(unit).is_some() && !schema.is_for_detection(unit),
         _ => false,
     }
 }

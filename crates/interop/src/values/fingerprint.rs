@@ -86,7 +86,7 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     let mut identity = ElementIdentity::default();
     for (roles, text) in texts_with_roles(schema, unit) {
         if roles.has(FieldRoles::MODIFIED) {
-            identity.modified = identity.modified.or_else(|| parse_milliseconds(&text));
+            identity.modified = identity.modified.or_else(|| parse_time_as_milliseconds(&text));
         } else if roles.has(FieldRoles::FIRST_SEEN) {
             identity.first_seen = identity.first_seen.or_else(|| parse_posix_seconds(&text));
         } else if roles.has(FieldRoles::VALUE) {
@@ -234,7 +234,7 @@ fn fingerprint_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
 }
 
 /// Parses a time to milliseconds, because a STIX object may be corrected within the same second.
-fn parse_milliseconds(text: &str) -> Option<i64> {
+fn parse_time_as_milliseconds(text: &str) -> Option<i64> {
     let precise = text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
     precise.or_else(|| i64::try_from(parse_posix_seconds(text)?).ok()?.checked_mul(1_000))
 }

@@ -70,7 +70,7 @@ impl<'p> Headline<'p> {
     pub fn find(&self, query: &HeadlineQuery) -> Option<Range<usize>> {
         match query {
             HeadlineQuery::Ending(ending) => self.find_first_word(|word| word.ends_with(ending.as_str())),
-            HeadlineQuery::Words(phrase) => match single_word(phrase) {
+            HeadlineQuery::Words(phrase) => match find_sole_whole_word(phrase) {
                 Some(sought) => self.find_first_word(|word| word == sought),
                 None => phrase.find(self.text).map(|range| range.start + self.start..range.end + self.start),
             },
@@ -91,13 +91,13 @@ impl<'p> Headline<'p> {
 impl HeadlineQuery {
     /// Searches for words that end in the last `chars_max` characters of `word`. `None` for several words or a very short one.
     pub fn ending(word: &Phrase, chars_max: usize) -> Option<Self> {
-        let word = single_word(word)?;
+        let word = find_sole_whole_word(word)?;
         let chars = word.chars().count();
         (chars >= ENDING_CHARS_MIN).then(|| Self::Ending(word.chars().skip(chars.saturating_sub(chars_max)).collect()))
     }
 }
 
-fn single_word(phrase: &Phrase) -> Option<&str> {
+fn find_sole_whole_word(phrase: &Phrase) -> Option<&str> {
     let mut words = phrase.words();
     let first = words.next()?;
     if words.next().is_some() || phrase.is_prefix() { None } else { Some(first) }

@@ -8,7 +8,7 @@ use crate::values::error::ParseError;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
     LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, add_iep_term, choose_tlp_to_write,
-    four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
+    describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads a policy.
@@ -29,12 +29,12 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     }
     let mut warnings = Vec::new();
     let mut reading = LabelCollector::new("policy", &mut warnings);
-    read_policy(document, &mut reading);
+    collect_policy_labels(document, &mut reading);
     let marking = Some(reading.finish().to_marking()?);
     Ok(MarkedDocument { format: "IEP", name: "policy".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
-pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut LabelCollector<'_>) {
+pub(crate) fn collect_policy_labels(policy: &Value<'_>, reading: &mut LabelCollector<'_>) {
     let Kind::Object(fields) = &policy.kind else { return reading.hold_as_malformed("iep") };
     for (field, value) in fields {
         match value.text_or_number() {
@@ -72,7 +72,7 @@ pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
     // A limit on recipients that IEP cannot express makes the TLP stricter instead.
     let tlp = choose_tlp_to_write(marking, &SAYABLE);
     let mut losses = list_marking_losses(marking, &SAYABLE);
-    losses.extend(four_level_tlp_loss(tlp));
+    losses.extend(describe_four_level_tlp_loss(tlp));
 
     let terms = IepTerms {
         // IEP uses the four older TLP levels, without AMBER+STRICT and with "white" for CLEAR.

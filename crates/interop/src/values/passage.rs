@@ -192,7 +192,7 @@ fn classify_value(
     let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
 
-    if let Some(kind) = kind_of_attribute(&unit.type_name) {
+    if let Some(kind) = map_attribute_to_topic_kind(&unit.type_name) {
         return Some(PassageKind::Topic(kind));
     }
     Some(match unit.type_name.as_str() {
@@ -204,7 +204,7 @@ fn classify_value(
 }
 
 /// The topic kind of a type of MISP attribute.
-fn kind_of_attribute(type_name: &str) -> Option<TopicKind> {
+fn map_attribute_to_topic_kind(type_name: &str) -> Option<TopicKind> {
     Some(match type_name {
         "threat-actor" => TopicKind::Actor,
         "malware-type" => TopicKind::Malware,
@@ -222,7 +222,7 @@ fn classify_converted_attribute(unit: &Unit, siblings: &SiblingFields<'_>) -> Op
         match stated.as_deref().or(unit.type_name.strip_prefix("x-misp-object-"))? {
             "text" | "comment" | "other" => Some(PassageKind::Description),
             "campaign-id" => Some(PassageKind::Name),
-            type_name => kind_of_attribute(type_name).map(PassageKind::Topic),
+            type_name => map_attribute_to_topic_kind(type_name).map(PassageKind::Topic),
         }
     })
 }

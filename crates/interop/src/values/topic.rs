@@ -92,7 +92,7 @@ impl Topic {
             TopicKind::Technique => Self::parse_technique(name)?,
             _ => {
                 // Drop what catalogues add to a name, such as the id in "APT28 - G0007".
-                let name = strip_name_affixes(kind, name);
+                let name = extract_core_name(kind, name);
                 let mut identity = String::new();
                 each_word(name, |word, _| identity.push_str(word));
                 (name.to_owned(), identity)
@@ -199,7 +199,7 @@ fn parse_actor_tag(tag: &str) -> Option<Topic> {
 }
 
 /// Strips a platform prefix or the id that MISP's ATT&CK galaxies append, and reduces a CPE name to its product.
-fn strip_name_affixes(kind: TopicKind, name: &str) -> &str {
+fn extract_core_name(kind: TopicKind, name: &str) -> &str {
     let is_id = |id: &str| id.len() == 5 && id.strip_prefix(['G', 'S', 'C']).is_some_and(are_digits);
     let name = name.rsplit_once(" - ").filter(|(_, id)| is_id(id)).map_or(name, |(name, _)| name);
     let inner = match kind {

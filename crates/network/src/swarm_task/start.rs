@@ -88,7 +88,7 @@ impl SwarmTask {
         // The task starts with no allowed peers. It takes them from the member list when it runs.
         let mut task = Self {
             swarm: Swarm::new(built.transport, behaviour, built.peer, config),
-            topic: gossip::announcement_topic(&consortium),
+            topic: gossip::build_announcement_topic(&consortium),
             membership: parts.membership,
             server,
             me: parts.identity.hub,
@@ -109,7 +109,7 @@ impl SwarmTask {
         parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
         let handshaker = Some(built.handshaker);
         let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
-        Ok(Network { handle, events, task: cresset_tasks::spawn(task.run(services)) })
+        Ok(Network { handle, events, task: cresset_tasks::spawn(task.run_event_loop(services)) })
     }
 
     fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {

@@ -51,7 +51,7 @@ impl HandshakeSlots {
 
     /// Counts an inbound connection. Loopback is exempt, or a local proxy would make all hubs one source.
     pub(crate) fn register_inbound_handshake(&self, from: &Multiaddr) -> Result<HandshakeCountGuard, HandshakeError> {
-        let source = extract_source_ip(from).filter(|ip| !ip.is_loopback()).map(mask_to_subnet);
+        let source = extract_source_ip(from).filter(|ip| !ip.is_loopback()).map(mask_ipv6_to_subnet);
         if let Some(source) = source {
             let mut counts = self.sources.0.lock();
             let count = counts.entry(source).or_default();
@@ -86,7 +86,7 @@ fn extract_source_ip(address: &Multiaddr) -> Option<IpAddr> {
     }
 }
 
-fn mask_to_subnet(ip: IpAddr) -> IpAddr {
+fn mask_ipv6_to_subnet(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(_) => ip,
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> SUBNET_BITS << SUBNET_BITS).into(),

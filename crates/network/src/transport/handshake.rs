@@ -104,7 +104,7 @@ impl Handshaker {
         let name = ServerName::try_from("hub.invalid").map_err(|_| HandshakeError::Session)?;
         let credentials = self.credentials();
         let tls = TlsConnector::from(credentials.configs.client.clone()).connect(name, stream).await?;
-        self.run_hello(tls.into(), Role::Dialer, &credentials).await
+        self.authenticate_or_send_refusal(tls.into(), Role::Dialer, &credentials).await
     }
 
     /// Reads the ClientHello. Costs no cryptography.
@@ -119,10 +119,10 @@ impl Handshaker {
     ) -> HandshakeResult<S> {
         let credentials = self.credentials();
         let tls = client.into_stream(credentials.configs.server.clone()).await?;
-        self.run_hello(tls.into(), Role::Listener, &credentials).await
+        self.authenticate_or_send_refusal(tls.into(), Role::Listener, &credentials).await
     }
 
-    async fn run_hello<S: Socket>(
+    async fn authenticate_or_send_refusal<S: Socket>(
         &self,
         mut tls: TlsStream<S>,
         role: Role,

@@ -454,10 +454,10 @@ pub enum HelloError {
 impl HelloError {
     /// The rejection frame for the peer. It reveals nothing that the peer did not send itself.
     pub fn refusal(&self) -> Vec<u8> {
-        codec::encode(&HelloProof { signature: None, refusal: Some(self.code()) })
+        codec::encode(&HelloProof { signature: None, refusal: Some(self.refusal_code()) })
     }
 
-    fn code(&self) -> u8 {
+    fn refusal_code(&self) -> u8 {
         match self {
             Self::Malformed(_) | Self::Proof | Self::Refused { .. } => 1,
             Self::Suite => 2,

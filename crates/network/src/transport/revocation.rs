@@ -98,7 +98,7 @@ impl RevocationList {
     ) -> Result<Self, ListError> {
         let list = CertificateList::from_der(der).map_err(|_| ListError::Encoding)?;
         let issuer = Certificate::from_der(issuer).map_err(|_| ListError::Issuer)?;
-        check_signature(&list, &issuer, algorithms)?;
+        check_issuer_and_signature(&list, &issuer, algorithms)?;
 
         // `tbs` ("to be signed") is the list's content. A partial list is of no use, since it may omit revoked
         // certificates.
@@ -146,7 +146,7 @@ fn check_authority_key(extensions: &[Extension], issuer: &Certificate) -> Result
 /// Checks that a certificate revocation list really comes from the authority `issuer`. Fails with `Issuer` if the
 /// list names another authority or this one may not sign such lists, and with `Signature` unless the signature
 /// verifies with one of `algorithms`.
-fn check_signature(
+fn check_issuer_and_signature(
     list: &CertificateList,
     issuer: &Certificate,
     algorithms: &[&dyn SignatureVerificationAlgorithm],

@@ -50,7 +50,7 @@ impl TrustStore {
     }
 
     /// `certificates`, followed by the known intermediates that they lack.
-    pub(super) fn complete_chain(&self, certificates: &[CertificateDer<'_>]) -> Vec<CertificateDer<'static>> {
+    pub(super) fn append_missing_intermediates(&self, certificates: &[CertificateDer<'_>]) -> Vec<CertificateDer<'static>> {
         let mut all: Vec<_> = certificates.iter().map(|der| der.clone().into_owned()).collect();
         for der in &self.intermediates {
             if !all.contains(der) {
@@ -70,7 +70,7 @@ impl TrustStore {
         if now >= self.overlap_end {
             return own.to_vec();
         }
-        let mut chain = self.complete_chain(own);
+        let mut chain = self.append_missing_intermediates(own);
         chain.truncate(CERTIFICATE_CHAIN_MAX);
         chain
     }

@@ -41,8 +41,8 @@ pub fn judge_certificate(
     now: UnixTime,
 ) -> Result<(), Error> {
     let verifier = PeerVerifier { membership };
-    verifier.verify_chain(leaf, intermediates, now, KeyUsage::server_auth())?;
-    verifier.verify_chain(leaf, intermediates, now, KeyUsage::client_auth())
+    verifier.verify_member_certificate(leaf, intermediates, now, KeyUsage::server_auth())?;
+    verifier.verify_member_certificate(leaf, intermediates, now, KeyUsage::client_auth())
 }
 
 impl PeerVerifier {
@@ -54,7 +54,7 @@ impl PeerVerifier {
     /// not enough: its key must belong to an admitted hub in the roster, the signed member list. It must also fit
     /// our rules for certificates (the profile), and chain to the consortium's root. A revoked one passes, but is
     /// reported.
-    fn verify_chain(
+    fn verify_member_certificate(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -63,21 +63,21 @@ impl PeerVerifier {
     ) -> Result<(), Error> {
         let membership = self.membership.borrow().clone();
         if intermediates.len() >= CERTIFICATE_CHAIN_MAX {
-            return Err(certificate_error(CertificateRefused::ChainTooLong));
+            return Err(wrap_certificate_refusal(CertificateRefused::ChainTooLong));
         }
         let certificate = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
 
         // Look the key up first. That is cheap, whereas the chain costs two signature checks.
-        let member = find_admitted_key_holder(&membership, &certificate).map_err(certificate_error)?;
+        let member = find_admitted_key_holder(&membership, &certificate).map_err(wrap_certificate_refusal)?;
 
         // The certificate must name the domain that the roster lists for that hub, and no other.
         let names_member = |names: &SubjectAltName| has_only_dns_name(names, &member.domain);
         let profile = CertificateProfile::new_for_hub(ALL, &names_member);
-        let profile_error = |rule| certificate_error(CertificateRefused::Profile(rule));
+        let profile_error = |rule| wrap_certificate_refusal(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(profile_error)?;
 
         // Verify the chain up to a root that is trusted now; the root can be replaced over time.
-        let intermediates = membership.trust.complete_chain(intermediates);
+        let intermediates = membership.trust.append_missing_intermediates(intermediates);
         let roots = membership.trust.trusted_roots_at(UnixSeconds(now.as_secs()));
         profile.verify_path_to_root(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
 
@@ -120,7 +120,7 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify_chain(end_entity, intermediates, now, KeyUsage::server_auth())
+        self.verify_member_certificate(end_entity, intermediates, now, KeyUsage::server_auth())
             .map(|()| ServerCertVerified::assertion())
     }
 
@@ -158,7 +158,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify_chain(end_entity, intermediates, now, KeyUsage::client_auth())
+        self.verify_member_certificate(end_entity, intermediates, now, KeyUsage::client_auth())
             .map(|()| ClientCertVerified::assertion())
     }
 
@@ -219,7 +219,7 @@ impl CertificateRefused {
     }
 }
 
-fn certificate_error(reason: CertificateRefused) -> Error {
+fn wrap_certificate_refusal(reason: CertificateRefused) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
 }
 

@@ -49,7 +49,7 @@ impl ControlClient {
 
     /// `GET`.
     pub fn get_with_query<T: DeserializeOwned>(&self, path: &str, query: QueryStringBuilder) -> Result<T, ClientError> {
-        decode(&self.fetch_body(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
+        parse_json_response(&self.send_and_read_response(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
     }
 
     /// `POST` with a JSON body.
@@ -64,11 +64,11 @@ impl ControlClient {
         query: QueryStringBuilder,
         body: Vec<u8>,
     ) -> Result<T, ClientError> {
-        decode(&self.fetch_body(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
+        parse_json_response(&self.send_and_read_response(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
     }
 
     /// Returns the body of a successful response.
-    fn fetch_body(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
+    fn send_and_read_response(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
         let request = Request::builder().method(method).uri(target).header(HOST, "cresset").body(Full::new(body));
         let request = request.map_err(ClientError::Request)?;
         let response = async { read_whole_body(self.send_request(request).await?).await };
@@ -84,7 +84,7 @@ impl ControlClient {
     ) -> Result<T, ClientError> {
         let request = Request::post(format!("{path}{}", query.0)).header(HOST, "cresset").body(ReaderBody(body));
         block_on(async {
-            decode(&read_whole_body(self.send_request(request.map_err(ClientError::Request)?).await?).await?)
+            parse_json_response(&read_whole_body(self.send_request(request.map_err(ClientError::Request)?).await?).await?)
         })?
     }
 
@@ -128,7 +128,7 @@ impl ControlClient {
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(ClientError::Refused(decode(&read_whole_body(response).await?)?))
+        Err(ClientError::Refused(parse_json_response(&read_whole_body(response).await?)?))
     }
 }
 
@@ -158,7 +158,7 @@ fn block_on<F: Future>(work: F) -> Result<F::Output, ClientError> {
     Ok(Builder::new_current_thread().enable_all().build().map_err(ClientError::Runtime)?.block_on(work))
 }
 
-fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
+fn parse_json_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
     serde_json::from_slice(body).map_err(ClientError::Answer)
 }
 

@@ -79,7 +79,7 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandEr
 }
 
 /// Decodes a file's content to UTF-8.
-pub fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
+pub fn decode_to_utf8(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
     intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| file_intake_error(path, &error))
 }
 

@@ -141,7 +141,7 @@ impl OperatorActionLog {
 
         // List the missed updates before lifting a restriction, because the hub then starts to send them at once.
         let mut missed = match request {
-            EmergencyStopRequest::Unblock { .. } | EmergencyStopRequest::Start { .. } => self.missed_updates(),
+            EmergencyStopRequest::Unblock { .. } | EmergencyStopRequest::Start { .. } => self.list_missed_updates_or_empty(),
             EmergencyStopRequest::Block { .. } | EmergencyStopRequest::Stop { .. } => Vec::new(),
         };
 
@@ -205,7 +205,7 @@ impl OperatorActionLog {
     }
 
     /// A failure is only logged, so that it cannot keep a hub blocked.
-    fn missed_updates(&self) -> Vec<MissedUpdates> {
+    fn list_missed_updates_or_empty(&self) -> Vec<MissedUpdates> {
         let report = self.missed.report();
         report
             .inspect_err(|error| tracing::error!(%error, "cannot list the updates that hubs have missed"))

@@ -6,7 +6,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::policy::PolicyService;
-use cresset_hub::publish::approvals::{PlanApproval, collect_approvers, plan_expiry, read_approval};
+use cresset_hub::publish::approvals::{PlanApproval, collect_approvers, plan_expiry, decode_approval};
 use cresset_hub::publish::intake::{self, IntakeOptions};
 use cresset_hub::publish::report::describe_saved_plan;
 use cresset_hub::publish::response::PublishedObject;
@@ -86,7 +86,7 @@ impl PlanApprovalService {
     /// Reports a plan's status and what it would release, checking it against the document if that is supplied.
     pub fn report_plan_status(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
         let (file, native) = split_plan_and_document(query, body)?;
-        let plan = self.publisher.read_plan(file)?;
+        let plan = self.publisher.decode_and_validate_plan(file)?;
         let approvals = self.publisher.load_approvals(&plan.digest())?;
         let Some(native) = native else {
             check_expanded_plan_size(&plan)?;
@@ -151,7 +151,7 @@ impl PlanApprovalService {
         check_plan: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
     ) -> Result<PlanResponse, ServiceError> {
         let reason = if reason.trim().is_empty() { String::new() } else { validate_operator_reason(reason)? };
-        let plan = self.publisher.read_plan(file)?;
+        let plan = self.publisher.decode_and_validate_plan(file)?;
         let approval = PlanApproval { by: Approver { user, at: self.log.now() }, reason, until: plan_expiry(&plan) };
 
         // Check the plan as it would be with this approval, before anything is stored.
@@ -171,7 +171,7 @@ impl PlanApprovalService {
     /// Stores a new approval of the plan with `digest`, and records it as an operator's action.
     fn store_and_log_approval(&self, digest: PlanDigest, approval: PlanApproval) -> Result<(), ServiceError> {
         let Approver { user, at } = approval.by;
-        let is_expired = |row: &[u8]| read_approval(row).is_none_or(|stored| stored.until <= at);
+        let is_expired = |row: &[u8]| decode_approval(row).is_none_or(|stored| stored.until <= at);
         self.store.policies.put_approval(&digest, user, &codec::encode(&approval), is_expired)?;
 
         let by = OperatorAttribution { uid: user, reason: approval.reason, at: at.0 };

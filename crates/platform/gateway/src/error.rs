@@ -95,7 +95,7 @@ impl HttpError {
     }
 
     /// A server-side error. The cause is logged for the operator; the client gets only a generic message.
-    fn server_error(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
+    fn log_and_mask_cause(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
         tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
         Self::new(status, SERVER_FAULT)
     }
@@ -104,13 +104,13 @@ impl HttpError {
         match error.kind {
             // A read-only gateway process forwards such a request to the writer process, so this is not logged as a failure.
             ErrorKind::ReadOnly => Self::new(to_http_status(error.kind), SERVER_FAULT),
-            kind => Self::server_error(to_http_status(kind), error),
+            kind => Self::log_and_mask_cause(to_http_status(kind), error),
         }
     }
 
     /// Status 500. The cause is logged, and not sent to the client.
     pub fn internal(cause: &dyn std::fmt::Display) -> Self {
-        Self::server_error(StatusCode::INTERNAL_SERVER_ERROR, cause)
+        Self::log_and_mask_cause(StatusCode::INTERNAL_SERVER_ERROR, cause)
     }
 
     /// Adds a header. A gateway's own [`ErrorFormat`] leaves it out.

@@ -59,17 +59,17 @@ pub trait HubFeature: Send + Sync {
     }
 
     /// The status of the feature's [connectors](crate::connector). Must not block.
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         Vec::new()
     }
 
     /// The extracts that the hub stores of every object for this feature.
-    fn extracts(&self) -> Vec<Extractor> {
+    fn extractors(&self) -> Vec<Extractor> {
         Vec::new()
     }
 
     /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(stop.cancelled_owned())
     }
 }

@@ -37,7 +37,7 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
 /// Marks a `POST` that changes nothing.
 const ONLY_READS: &str = "x-only-reads";
 
-pub(crate) fn merge_documents(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
+pub(crate) fn merge_and_complete_documents(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
     complete_document(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
 }
 
@@ -95,7 +95,7 @@ fn complete_operations(item: &mut PathItem, path: &str, components: &Components)
     ];
     for (method, operation) in methods {
         let Some(operation) = operation else { continue };
-        operation.operation_id = Some(operation_id(method, path));
+        operation.operation_id = Some(derive_operation_id(method, path));
         if method == "get" {
             move_body_to_query(operation, components);
         }
@@ -152,7 +152,7 @@ fn resolve_body_schema<'a>(body: &'a RequestBody, components: &'a Components) ->
     }
 }
 
-fn operation_id(method: &str, path: &str) -> String {
+fn derive_operation_id(method: &str, path: &str) -> String {
     let text = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     std::iter::once(method).chain(text).collect::<Vec<_>>().join("_")
 }

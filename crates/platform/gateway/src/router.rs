@@ -13,7 +13,7 @@ use tower_http::compression::{CompressionLayer, DefaultPredicate, Predicate};
 use tower_http::decompression::RequestDecompressionLayer;
 use utoipa::openapi::OpenApi;
 
-use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, limit_anonymous, with_connection_close};
+use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate_serve_and_log, limit_anonymous, with_connection_close};
 use crate::body::drain_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
@@ -29,7 +29,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The OpenAPI description of the built-in routes and those of `gateways`.
 pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
     let built_in = routes::authenticated_routes().into_openapi();
-    openapi::merge_documents([routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]))
+    openapi::merge_and_complete_documents([routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]))
 }
 
 /// Builds the router of the HTTPS API from the built-in routes and those of each feature in `gateways`, such as the
@@ -58,7 +58,7 @@ pub fn build_api_router(
     let scopes = RouteScopes::from_openapi(&description);
     let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
 
-    let anonymous = merge_anonymous_routes(public, &errors);
+    let anonymous = merge_and_limit_anonymous_routes(public, &errors);
 
     // Everything else needs an account, even a route that does not exist. The layer added last runs first, so
     // authentication precedes the other two.
@@ -66,7 +66,7 @@ pub fn build_api_router(
     let authenticated = merge_protected_routes(protected, state)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_or_fail_incomplete_response))
-        .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
+        .layer(from_fn_with_state(Arc::new(authenticator), authenticate_serve_and_log));
 
     // Callers without an account may not keep their connection open. A layer only wraps the routes added before it,
     // so the authenticated routes are merged afterwards.
@@ -90,7 +90,7 @@ fn merge_protected_routes(protected: Vec<Router>, state: Arc<BuiltInRouteState>)
 }
 
 /// Merges the routes that need no account, and limits them by the client's address.
-fn merge_anonymous_routes(routes: Vec<Router>, errors: &ErrorFormats) -> Router {
+fn merge_and_limit_anonymous_routes(routes: Vec<Router>, errors: &ErrorFormats) -> Router {
     routes
         .into_iter()
         .fold(Router::new(), Router::merge)
@@ -100,7 +100,7 @@ fn merge_anonymous_routes(routes: Vec<Router>, errors: &ErrorFormats) -> Router 
 
 /// Adds the layers that all routes share. A request passes through them from the bottom up.
 fn add_transport_layers(routes: Router, errors: ErrorFormats) -> Router {
-    let is_compressible = DefaultPredicate::new().and(has_no_ranges);
+    let is_compressible = DefaultPredicate::new().and(lacks_accept_ranges_header);
     routes
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(is_compressible))
         // Handlers limit the size of a body after decompression.
@@ -111,7 +111,7 @@ fn add_transport_layers(routes: Router, errors: ErrorFormats) -> Router {
 }
 
 /// Resumable downloads must not be compressed, because range offsets refer to the file's bytes.
-fn has_no_ranges(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+fn lacks_accept_ranges_header(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
     !headers.contains_key(ACCEPT_RANGES)
 }
 

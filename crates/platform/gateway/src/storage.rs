@@ -158,7 +158,7 @@ impl DocumentQueue {
     }
 
     /// All entries, oldest first.
-    pub fn entries(&self) -> Result<Vec<(QueueNumber, Vec<u8>)>, StoreError> {
+    pub fn load_entries(&self) -> Result<Vec<(QueueNumber, Vec<u8>)>, StoreError> {
         let is_named_queue = !self.prefix.is_empty();
         let mut entries = Vec::new();
         for (number, stored) in self.store.queues.list(self.queue, usize::MAX)? {
@@ -174,7 +174,7 @@ impl DocumentQueue {
     }
 
     /// The document of an entry; `None` if it has none, or if its key is destroyed or lost.
-    pub fn document(&self, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
+    pub fn read_document(&self, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
         match self.store.queues.document(self.queue, number) {
             Err(StoreError::Erased | StoreError::DataKeys { .. }) => Ok(None),
             Err(StoreError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -188,7 +188,7 @@ impl DocumentQueue {
     }
 
     /// Replaces an entry and destroys its document.
-    pub fn update_and_destroy_document(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
+    pub fn replace_entry_and_destroy_document(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
         self.store.queues.close_entry(self.queue, number, &self.prepend_prefix(entry))
     }
 

@@ -170,7 +170,7 @@ impl SubmissionQueue {
 
     /// Removes a submission. Its redacted `rest`, if any, is queued under a new number, so that an operator publishes
     /// exactly what they reviewed.
-    fn replace_with_redacted(
+    fn remove_and_requeue_redacted(
         &self,
         number: QueueNumber,
         submission: Submission,
@@ -194,18 +194,18 @@ impl SubmissionQueue {
     }
 
     /// The unfiltered document of a submission, for an operator.
-    pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
+    pub fn read_document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
         self.get_required(number)?;
-        self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("the submission's document"))
+        self.stored.read_document(number)?.ok_or_else(|| ServiceError::not_found("the submission's document"))
     }
 
     /// Whether the submission would replace an object of another hub, the operator or another organisation. This quick check may
     /// miss STIX objects published since the submission, so publishing checks again.
-    pub fn is_owned_by_others(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
+    pub fn conflicts_with_other_owner(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
         if self.publisher.has_other_owner(&submission.to_ownership_claim())? {
             return Ok(true);
         }
-        let document = if submission.is_contested { self.stored.document(number)? } else { None };
+        let document = if submission.is_contested { self.stored.read_document(number)? } else { None };
         Ok(document.is_some_and(|document| self.would_replace_foreign_object(submission, &document)))
     }
 
@@ -235,7 +235,7 @@ impl SubmissionQueue {
         number: QueueNumber,
         query: PublishQuery,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
-        self.publish_submission(operator, number, query, Vec::new()).await
+        self.claim_publish_and_dequeue(operator, number, query, Vec::new()).await
     }
 
     /// Like `publish`, but follows a plan file exactly and uses that plan's approvals.
@@ -246,7 +246,7 @@ impl SubmissionQueue {
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
-        self.publish_submission(operator, number, query, plan).await
+        self.claim_publish_and_dequeue(operator, number, query, plan).await
     }
 
     /// Publishes the queued document `number` for an operator. Documents wait in this queue if their author may
@@ -254,7 +254,7 @@ impl SubmissionQueue {
     ///
     /// `plan` is the content of a plan file (a saved preview of which hub gets what), or empty. The publisher
     /// expects it in front of the document.
-    async fn publish_submission(
+    async fn claim_publish_and_dequeue(
         &self,
         operator: Option<u32>,
         number: QueueNumber,
@@ -264,7 +264,7 @@ impl SubmissionQueue {
         // One decision at a time, so that two operators cannot publish the same document.
         let _deciding = self.deciding.lock().await;
         let submission = self.get_required(number)?;
-        let document = cresset_tasks::block_in_place(|| self.document(number))?;
+        let document = cresset_tasks::block_in_place(|| self.read_document(number))?;
 
         // Make the author's organisation the object's owner, unless this is only a preview. Fails if somebody else
         // publishes it.
@@ -301,7 +301,7 @@ impl SubmissionQueue {
     }
 
     /// Rejects a submission and destroys its document.
-    pub fn refuse(&self, number: QueueNumber) -> Result<(), ServiceError> {
+    pub fn reject_and_destroy(&self, number: QueueNumber) -> Result<(), ServiceError> {
         let busy =
             |_| ServiceError::retryable_error("a contribution is being published").with_hint("try again in a moment");
         let _deciding = self.deciding.try_lock().map_err(busy)?;
@@ -338,7 +338,7 @@ impl SubmissionQueue {
             let log = |error: &_| tracing::error!(number = number.0, %error, "a submission cannot be read");
             Some((number, codec::decode(&bytes, ENTRY_BYTES_MAX).inspect_err(log).ok()?))
         };
-        Ok(self.stored.entries()?.into_iter().filter_map(decode).collect())
+        Ok(self.stored.load_entries()?.into_iter().filter_map(decode).collect())
     }
 }
 
@@ -350,7 +350,7 @@ impl GatewayData for SubmissionQueue {
     /// Shows `visit` each submission that contains a data subject's value, and erases the value if `visit` says so.
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for (number, submission) in self.list_pending()? {
-            let document = self.stored.document(number)?.filter(|document| needle.is_in_document(document));
+            let document = self.stored.read_document(number)?.filter(|document| needle.is_in_document(document));
             let is_in_title = needle.is_in_text(&submission.title);
             if document.is_none() && !is_in_title {
                 continue;
@@ -366,7 +366,7 @@ impl GatewayData for SubmissionQueue {
             let item = SubjectDataItem::new("contribution", number.0, Some(&submission.object));
             let must_erase = visit(item.with_rest_kept(rest.is_some()))?;
             if must_erase {
-                self.replace_with_redacted(number, submission, rest)?;
+                self.remove_and_requeue_redacted(number, submission, rest)?;
             }
         }
         Ok(())

@@ -41,7 +41,7 @@ impl Browser {
     pub fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
         let site = ConsoleSite::new(context, None, Layout::default());
         let session = site.sessions.issue_secret(SecretPurpose::Session, account, SignInMethod::Link).unwrap();
-        let (_, cookie) = site.set_cookie("session", &session.reveal());
+        let (_, cookie) = site.build_set_cookie_header("session", &session.reveal());
         Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive_for_label("form") }
     }
 

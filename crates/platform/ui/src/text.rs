@@ -46,7 +46,7 @@ impl<T: TemplateInteger> TemplateInteger for &T {
 }
 
 /// Formats a number with thousands separators: `12,345`.
-pub fn number(value: impl TemplateInteger) -> String {
+pub fn format_number(value: impl TemplateInteger) -> String {
     let digits = value.whole().to_string();
     let mut grouped = String::new();
     for (index, digit) in digits.chars().enumerate() {
@@ -59,24 +59,24 @@ pub fn number(value: impl TemplateInteger) -> String {
 }
 
 /// Formats a count with its noun: `1 hub`, `3 hubs`.
-pub fn counted(value: impl TemplateInteger, noun: &str) -> String {
-    format!("{} {noun}{}", number(value.whole()), if value.whole() == 1 { "" } else { "s" })
+pub fn format_count_with_noun(value: impl TemplateInteger, noun: &str) -> String {
+    format!("{} {noun}{}", format_number(value.whole()), if value.whole() == 1 { "" } else { "s" })
 }
 
 /// Formats a relative change, such as `+12%`; a dash if `before` is zero.
-pub fn change(now: impl TemplateInteger, before: impl TemplateInteger) -> String {
+pub fn format_percent_change(now: impl TemplateInteger, before: impl TemplateInteger) -> String {
     match (now.whole(), before.whole()) {
         (_, 0) => "–".to_owned(),
         (now, before) if now == before => "0%".to_owned(),
         (now, before) => {
             let percent = now.abs_diff(before).saturating_mul(100).saturating_add(before / 2) / before;
-            format!("{}{}%", if now < before { '−' } else { '+' }, number(percent))
+            format!("{}{}%", if now < before { '−' } else { '+' }, format_number(percent))
         }
     }
 }
 
 /// POSIX seconds in a `strftime` format, in UTC.
-pub fn formatted(seconds: impl TemplateInteger, format: &str) -> String {
+pub fn format_timestamp(seconds: impl TemplateInteger, format: &str) -> String {
     let time = i64::try_from(seconds.whole()).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| "never".to_owned(), |time| time.strftime(format).to_string())
 }
@@ -99,18 +99,18 @@ pub fn tlp_colour(tlp: impl Display) -> &'static str {
 }
 
 /// The name of a country, or its code if that is unknown.
-pub fn country(code: impl Display) -> String {
+pub fn look_up_country_name(code: impl Display) -> String {
     let code = code.to_string();
-    cresset_cli::country::name(&code).map_or(code, str::to_owned)
+    cresset_cli::country::look_up_name(&code).map_or(code, str::to_owned)
 }
 
 /// Turns an identifier into a display label: `digital-infrastructure` becomes `Digital infrastructure`.
-pub fn label(name: impl Display) -> String {
-    sentence(name.to_string().replace(['-', '_'], " "))
+pub fn humanise_identifier(name: impl Display) -> String {
+    capitalise_first_letter(name.to_string().replace(['-', '_'], " "))
 }
 
 /// Capitalises the first letter, unless the text begins with a URL.
-pub fn sentence(text: impl Display) -> String {
+pub fn capitalise_first_letter(text: impl Display) -> String {
     let text = text.to_string();
     if text.starts_with("https://") {
         return text;
@@ -120,65 +120,65 @@ pub fn sentence(text: impl Display) -> String {
 }
 
 /// The name of a format as people write it.
-pub fn format_title(name: &str) -> String {
+pub fn humanise_format_name(name: &str) -> String {
     match name {
         "misp" | "stix" | "csaf" | "yara" => name.to_uppercase(),
         "intelmq" => "IntelMQ".to_owned(),
-        other => label(other),
+        other => humanise_identifier(other),
     }
 }
 
 /// The name of a sector as people write it.
-pub fn sector_name(sector: impl Display) -> String {
-    label(sector).replace("Ict ", "ICT ")
+pub fn humanise_sector_name(sector: impl Display) -> String {
+    humanise_identifier(sector).replace("Ict ", "ICT ")
 }
 
 /// The name of the country that shared something.
-pub fn source(code: Option<&str>) -> String {
-    code.map_or_else(|| "Not named".to_owned(), country)
+pub fn format_source_country(code: Option<&str>) -> String {
+    code.map_or_else(|| "Not named".to_owned(), look_up_country_name)
 }
 
 /// Days since 1970 as `2027-03-01`.
 pub fn format_day_number(day: u64) -> String {
-    formatted(day.saturating_mul(86_400), "%Y-%m-%d")
+    format_timestamp(day.saturating_mul(86_400), "%Y-%m-%d")
 }
 
 /// Formats POSIX seconds as `2026-03-01 14:05 UTC`.
-pub fn utc(seconds: impl TemplateInteger) -> String {
-    formatted(seconds, "%Y-%m-%d %H:%M UTC")
+pub fn format_utc_date_time(seconds: impl TemplateInteger) -> String {
+    format_timestamp(seconds, "%Y-%m-%d %H:%M UTC")
 }
 
 /// Formats POSIX seconds according to RFC 3339.
-pub fn iso(seconds: impl TemplateInteger) -> String {
+pub fn format_rfc3339(seconds: impl TemplateInteger) -> String {
     cresset_hub::text::format_utc_time(seconds.whole())
 }
 
 /// Formats a duration, such as `2 h 5 min`.
-pub fn duration(seconds: impl TemplateInteger) -> String {
+pub fn format_duration(seconds: impl TemplateInteger) -> String {
     let text = format_time_span(seconds.whole());
     text.trim_end_matches(" 0 min").trim_end_matches(" 0 h").to_owned()
 }
 
 /// Formats a time relative to `now`: `5 min ago`, `in 3 h`.
-pub fn relative(seconds: impl TemplateInteger, now: impl TemplateInteger) -> String {
+pub fn format_relative_time(seconds: impl TemplateInteger, now: impl TemplateInteger) -> String {
     let then = seconds.whole();
     let now = now.whole();
     let distance = match then.abs_diff(now) {
         0..60 => return if then > now { "in under a minute" } else { "just now" }.to_owned(),
         seconds @ 60..5_400 => format!("{} min", seconds / 60),
         seconds @ 5_400..172_800 => format!("{} h", (seconds + 1_800) / 3_600),
-        seconds => format!("{} days", number(seconds / 86_400)),
+        seconds => format!("{} days", format_number(seconds / 86_400)),
     };
     if then > now { format!("in {distance}") } else { format!("{distance} ago") }
 }
 
 /// The label of a TLP in any spelling: `TLP:AMBER+STRICT`.
-pub fn tlp_label(tlp: impl Display) -> String {
+pub fn format_tlp_label(tlp: impl Display) -> String {
     format!("TLP:{}", tlp.to_string().to_uppercase().trim_start_matches("TLP:").replace(['-', '_'], "+"))
 }
 
 /// Removes command-line options from a rule's description, because the console uses form fields instead.
-pub fn without_options(description: impl Display) -> String {
+pub fn strip_cli_options(description: impl Display) -> String {
     let plain = [
         ("addressed with --to or --group", "that you name, alone or as a group,"),
         ("named with --to", "that you name"),
@@ -191,12 +191,12 @@ pub fn without_options(description: impl Display) -> String {
 }
 
 /// Splits a message at backticks. The flag is `true` for code spans.
-pub fn code_spans(text: impl Display) -> Vec<(bool, String)> {
+pub fn split_code_spans(text: impl Display) -> Vec<(bool, String)> {
     text.to_string().split('`').enumerate().map(|(index, part)| (index % 2 == 1, part.to_owned())).collect()
 }
 
 /// The outline of an icon, as markup.
-pub fn icon(name: impl Display) -> &'static str {
+pub fn find_icon_markup(name: impl Display) -> &'static str {
     let prefix = format!("{name} ");
     ICONS.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or_default()
 }
@@ -218,24 +218,24 @@ mod tests {
 
     #[test]
     fn numbers_and_changes_are_written_for_people() {
-        assert_eq!([0u64, 999, 1_000, 1_234_567].map(number), ["0", "999", "1,000", "1,234,567"]);
-        let changes = [(5u64, 0u64), (5, 5), (3, 2), (2, 3)].map(|(now, before)| change(now, before));
+        assert_eq!([0u64, 999, 1_000, 1_234_567].map(format_number), ["0", "999", "1,000", "1,234,567"]);
+        let changes = [(5u64, 0u64), (5, 5), (3, 2), (2, 3)].map(|(now, before)| format_percent_change(now, before));
         assert_eq!(changes, ["–", "0%", "+50%", "−33%"]);
     }
 
     #[test]
     fn times_are_written_for_people() {
-        let written = [990u64, 700, 11_800, 300_000].map(|then| relative(then, 1_000u64));
+        let written = [990u64, 700, 11_800, 300_000].map(|then| format_relative_time(then, 1_000u64));
         assert_eq!(written, ["just now", "5 min ago", "in 3 h", "in 3 days"]);
-        assert_eq!([3_600u64, 4_200, 86_400].map(duration), ["1 h", "1 h 10 min", "1 d"]);
-        assert_eq!(utc(u64::MAX), "never");
+        assert_eq!([3_600u64, 4_200, 86_400].map(format_duration), ["1 h", "1 h 10 min", "1 d"]);
+        assert_eq!(format_utc_date_time(u64::MAX), "never");
     }
 
     #[test]
     fn rules_name_no_options() {
         let plain = ["only hubs named with --to", "--only: limited to the hubs addressed with --to or --group"];
         let expected = ["only hubs that you name", "limited to the hubs that you name, alone or as a group"];
-        assert_eq!(plain.map(without_options), expected);
+        assert_eq!(plain.map(strip_cli_options), expected);
     }
 
     #[test]

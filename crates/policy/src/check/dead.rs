@@ -6,7 +6,7 @@ use cedar_policy::pst::{BinaryOp, Expr};
 use cedar_policy::{ActionConstraint, EntityUid, Policy, PrincipalConstraint};
 
 use super::{Severity, UnlocatedFinding};
-use crate::condition::{ConditionTerm, attribute_name, split_condition};
+use crate::condition::{ConditionTerm, extract_attribute_name, split_condition};
 use crate::engine::includes_action;
 use crate::statement::Statement;
 
@@ -112,7 +112,7 @@ fn are_contradictory(a: &ConditionTerm, b: &ConditionTerm) -> bool {
 fn parse_attribute_equality(term: &ConditionTerm) -> Option<(String, &Expr)> {
     match &*term.expr {
         Expr::BinaryOp { op: BinaryOp::Eq, left, right } if matches!(**right, Expr::Literal(_)) => {
-            Some((attribute_name(left)?, &**right))
+            Some((extract_attribute_name(left)?, &**right))
         }
         _ => None,
     }

@@ -5,7 +5,7 @@ use cedar_policy::{ActionConstraint, Effect, Policy, PrincipalConstraint};
 
 use super::dead::{COMPARED_MAX, ParsedPolicy};
 use super::{Severity, UnlocatedFinding};
-use crate::condition::{ConditionTerm, attribute_name, split_condition};
+use crate::condition::{ConditionTerm, extract_attribute_name, split_condition};
 
 const SERVE: &str = "serve";
 const EXPORT: &str = "export";
@@ -41,7 +41,7 @@ fn build_warning_if_one_sided<'a>(rule: &ForbidRule<'a>, rules: &[ForbidRule<'a>
         severity: Severity::Warning,
         message: gap.message.to_owned(),
         hint: gap.hint.to_owned(),
-        range: rule.parsed.statement.literal_or_keyword_range(gap.named),
+        range: rule.parsed.statement.locate_literal_or_keyword(gap.named),
     })
 }
 
@@ -101,12 +101,12 @@ impl<'a> ForbidRule<'a> {
 
     /// Whether its condition could not apply to `serve` anyway.
     fn condition_excludes_serve(&self) -> bool {
-        self.terms.iter().any(|term| reads_surface(&term.expr) || excludes_person_accounts(term))
+        self.terms.iter().any(|term| reads_context_surface(&term.expr) || excludes_person_accounts(term))
     }
 }
 
-fn reads_surface(expr: &Expr) -> bool {
-    expr.reduce(&|part| attribute_name(part).map(|name| name == "context.surface"), &|left, right| left || right, false)
+fn reads_context_surface(expr: &Expr) -> bool {
+    expr.reduce(&|part| extract_attribute_name(part).map(|name| name == "context.surface"), &|left, right| left || right, false)
 }
 
 /// Whether a term rules out accounts of the kind `person`, the only ones for which `serve` is asked.
@@ -114,5 +114,5 @@ fn excludes_person_accounts(term: &ConditionTerm) -> bool {
     let Expr::BinaryOp { op: BinaryOp::Eq, left, right } = &*term.expr else { return false };
     let Expr::Literal(Literal::String(kind)) = &**right else { return false };
 
-    attribute_name(left).as_deref() == Some("principal.kind") && term.holds != (kind.as_str() == "person")
+    extract_attribute_name(left).as_deref() == Some("principal.kind") && term.holds != (kind.as_str() == "person")
 }

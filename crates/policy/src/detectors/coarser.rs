@@ -8,18 +8,18 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::schema::{Schema, UnitRole};
 
 use super::Detectors;
-use super::field::{decode_text, find_identifier};
+use super::field::{decode_text, find_indicator_or_proposal_value};
 
 /// Adds generalised values to a unit: a network, mail domain or pseudonym for its main value, and the hour and day of each time.
 pub(super) fn add_coarser_forms(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
-    let subject = find_identifier(schema, unit).map(|attribute| attribute.path.clone());
+    let subject = find_indicator_or_proposal_value(schema, unit).map(|attribute| attribute.path.clone());
     let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;
 
     for attribute in take(&mut unit.attributes) {
         let is_subject = subject.as_ref() == Some(&attribute.path);
         let mut forms = Vec::new();
         for form in CoarserForm::ALL {
-            if form_suits_field(form, is_subject)
+            if is_form_suited_to_field(form, is_subject)
                 // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's.
                 && !(form == CoarserForm::Pseudonym && is_proposal)
                 && let Some(value) = generalise_value(form, &attribute, object, detectors)
@@ -34,7 +34,7 @@ pub(super) fn add_coarser_forms(schema: &dyn Schema, unit: &mut Unit, object: &O
 }
 
 /// Whether `form` suits a unit's main value (its subject), or one of its other fields.
-fn form_suits_field(form: CoarserForm, is_subject: bool) -> bool {
+fn is_form_suited_to_field(form: CoarserForm, is_subject: bool) -> bool {
     match form {
         // A date that is a unit's main value is a date of birth, which rounding to the hour or day would not hide.
         CoarserForm::Hour | CoarserForm::Day => !is_subject,

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 
 /// The attribute that holds the value of an indicator or proposal.
-pub(super) fn find_identifier<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
+pub(super) fn find_indicator_or_proposal_value<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
     match schema.unit_role(unit) {
         UnitRole::Indicator | UnitRole::Proposal => schema.value(unit),
         _ => None,
@@ -34,7 +34,7 @@ pub(super) fn decode_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
 }
 
 /// The text of a string, or the token of a number or boolean: formats mix them freely.
-pub(super) fn scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
+pub(super) fn decode_scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
     match attribute.value.as_bytes().first()? {
         b'"' => decode_text(attribute),
         b'n' | b'[' | b'{' => None,

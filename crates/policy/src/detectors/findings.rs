@@ -28,7 +28,7 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
     }
 
     // The unit's declared type may already imply personal data. Then look at each of its fields.
-    findings.personal_data.extend(personal_data_implied_by_type(schema, unit));
+    findings.personal_data.extend(infer_personal_data_from_type(schema, unit));
     for attribute in &unit.attributes {
         if let Some((_, form)) = attribute.coarser_of() {
             // A generalised copy (a network for an address, say) is not searched. Note that the main value has one.
@@ -59,7 +59,7 @@ fn collect_personal_data_classes(text: &str, classes: &mut BTreeSet<PersonalData
 }
 
 /// The class of personal data that a unit's type implies. The type of a proposal or quotation is not trusted.
-pub(super) fn personal_data_implied_by_type(schema: &dyn Schema, unit: &Unit) -> Option<PersonalData> {
+pub(super) fn infer_personal_data_from_type(schema: &dyn Schema, unit: &Unit) -> Option<PersonalData> {
     if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
         return None;
     }

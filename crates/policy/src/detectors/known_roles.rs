@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
-use super::field::{decode_text, find_identifier};
+use super::field::{decode_text, find_indicator_or_proposal_value};
 use super::names::list_spellings;
 
 /// Maximum identifier length, equal to that of a host name.
@@ -28,11 +28,11 @@ impl<'a> KnownRoles<'a> {
 
     /// Collects the roles now, so that the units may be changed.
     pub(super) fn into_owned(self) -> KnownRoles<'static> {
-        self.roles();
+        self.get_or_collect_roles();
         KnownRoles { source: None, roles: self.roles }
     }
 
-    fn roles(&self) -> &Roles {
+    fn get_or_collect_roles(&self) -> &Roles {
         self.roles.get_or_init(|| self.source.map(|(schema, units)| collect_roles(schema, units)).unwrap_or_default())
     }
 
@@ -40,12 +40,12 @@ impl<'a> KnownRoles<'a> {
     /// have been hijacked from a victim.
     pub(super) fn find_role(&self, identifier: &str) -> Option<IdentifierRole> {
         let identifier = identifier.to_lowercase();
-        if let Some(role) = self.roles().get(&identifier) {
+        if let Some(role) = self.get_or_collect_roles().get(&identifier) {
             return Some(*role);
         }
 
         let (_, domain) = identifier.rsplit_once('@')?;
-        self.roles().get(domain).copied().filter(|role| *role > IdentifierRole::Attacker)
+        self.get_or_collect_roles().get(domain).copied().filter(|role| *role > IdentifierRole::Attacker)
     }
 }
 
@@ -53,7 +53,7 @@ fn collect_roles(schema: &dyn Schema, units: &Units) -> Roles {
     let mut roles = Roles::new();
     for unit in units.iter() {
         let role = unit.marking.identifier_role.unwrap_or_default();
-        let Some(value) = find_identifier(schema, &unit).and_then(decode_text) else { continue };
+        let Some(value) = find_indicator_or_proposal_value(schema, &unit).and_then(decode_text) else { continue };
         for part in value.split('|').map(str::trim).filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
             for spelling in list_spellings(&part.to_lowercase()) {
                 let known = roles.entry(spelling).or_insert(role);

@@ -1,6 +1,6 @@
 //! Finds email addresses in any script. Scans a bounded window around each `@`, so the cost is linear.
 
-use super::names::is_file_name;
+use super::names::has_known_file_extension;
 
 /// Longest name of a mailbox (RFC 5321, section 4.5.3.1.1), and longest domain.
 const NAME_CHARS_MAX: usize = 64;
@@ -18,7 +18,7 @@ fn parse_mailbox_at(text: &str, at: usize) -> Option<&str> {
 
     let domain =
         take_prefix_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
-    let domain = trim_to_domain(domain).filter(|domain| !is_file_name(domain))?;
+    let domain = trim_to_domain(domain).filter(|domain| !has_known_file_extension(domain))?;
 
     let start = at - name.len();
     let before = text.get(..start)?;

@@ -13,7 +13,7 @@ pub(super) fn find_host_names(text: &str) -> impl Iterator<Item = String> {
 }
 
 /// Whether a name ends in a file extension that is not a top-level domain: `banner@2x.png` is not an email address.
-pub(super) fn is_file_name(name: &str) -> bool {
+pub(super) fn has_known_file_extension(name: &str) -> bool {
     #[rustfmt::skip] // A table.
     const EXTENSIONS: [&str; 58] = [
         "apk", "asp", "aspx", "avif", "bat", "bin", "bmp", "cfg", "cmd", "conf", "css", "csv", "dat", "dll", "doc", "docm", "docx",

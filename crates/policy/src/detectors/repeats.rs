@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
-use super::field::{find_identifier, scalar_text};
+use super::field::{find_indicator_or_proposal_value, decode_scalar_text};
 use super::ipv6;
 use super::known_roles::KnownRoles;
 use super::phrases::{Phrase, PhraseIndex};
@@ -72,7 +72,7 @@ impl RestrictedValues {
         let mut restricted = Self::default();
 
         // If the author wants to stay anonymous, their name is such a value too.
-        restricted.add_creator_names(schema, object);
+        restricted.restrict_creator_names_if_anonymous(schema, object);
 
         // For each set of handling rules (marking) in use, find what it restricts beyond the document's own. If
         // none adds anything, no further value needs protection.
@@ -116,7 +116,7 @@ impl RestrictedValues {
     }
 
     /// Restricts the creator's names to the own organisation, if any unit must be released without attribution.
-    fn add_creator_names(&mut self, schema: &dyn Schema, object: &CtiObject) {
+    fn restrict_creator_names_if_anonymous(&mut self, schema: &dyn Schema, object: &CtiObject) {
         let Some(container) = object.units.first() else { return };
         if !object.units.markings().any(|marking| marking.strip_attribution) {
             return;
@@ -174,11 +174,11 @@ impl RestrictedValues {
 
     /// Lets an indicator's own label override that of prose which mentions it: an AMBER report must not restrict a GREEN indicator.
     fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, indicator: &RestrictionSource) {
-        let Some(attribute) = find_identifier(schema, unit) else { return };
+        let Some(attribute) = find_indicator_or_proposal_value(schema, unit) else { return };
         if !is_indicator_value(schema, unit, attribute) {
             return;
         }
-        let Some(value) = scalar_text(attribute) else { return };
+        let Some(value) = decode_scalar_text(attribute) else { return };
 
         let mut indicator = indicator.clone();
         let mut mentioned_keys = Vec::new();
@@ -208,7 +208,7 @@ impl RestrictedValues {
     /// Searches one field, such as a comment, for values from the more restricted parts of the same document.
     /// `unit` is the part that the field belongs to. Returns the combined restriction that the field must inherit
     /// so as not to leak them, or `None` if it quotes nothing that is more restricted than `unit` already is.
-    pub(super) fn find_in_field(
+    pub(super) fn find_inherited_restriction(
         &self,
         schema: &dyn Schema,
         unit: &Unit,
@@ -258,7 +258,7 @@ impl RestrictedValues {
 
     /// Scans an attribute's value in the way that suits its field: as a file, as free text, or as a fixed term.
     fn scan_value(&self, schema: &dyn Schema, unit: &Unit, attribute: &Attribute, on_candidate: &mut dyn FnMut(u64)) {
-        let Some(text) = scalar_text(attribute) else { return };
+        let Some(text) = decode_scalar_text(attribute) else { return };
         let roles = schema.roles(unit, attribute);
         let is_uuid_reference = roles.has(FieldRoles::REFERENCE) && text.len() == UUID_BYTES;
 

@@ -48,7 +48,7 @@ impl Restriction {
 
     pub(super) fn own_organisation_only() -> Self {
         let limits =
-            build_marking_without_pap(HandlingRules { groups: Some([].into()), ..HandlingRules::new(Tlp::Clear) });
+            build_pap_clear_marking(HandlingRules { groups: Some([].into()), ..HandlingRules::new(Tlp::Clear) });
         Self { limits: Some(limits), ..Self::default() }
     }
 
@@ -73,7 +73,7 @@ impl Restriction {
         if self.role <= limited.identifier_role.unwrap_or_default() {
             return limited;
         }
-        limited.merge(&build_marking_without_pap(HandlingRules {
+        limited.merge(&build_pap_clear_marking(HandlingRules {
             identifier_role: Some(self.role),
             ..HandlingRules::new(Tlp::Clear)
         }))
@@ -126,13 +126,13 @@ fn merge_markings(one: &Marking, other: &Marking) -> Marking {
     let is_unaddressed = |marking: &Marking| marking.tlp == Tlp::Amber && marking.groups.is_none();
     let has_group = merged.groups.as_ref().is_some_and(|groups| !groups.is_empty());
     if has_group && (is_unaddressed(one) || is_unaddressed(other)) {
-        return merged.merge(&build_marking_without_pap(HandlingRules::new(Tlp::AmberStrict)));
+        return merged.merge(&build_pap_clear_marking(HandlingRules::new(Tlp::AmberStrict)));
     }
     merged
 }
 
 /// A marking with PAP:CLEAR, so that merging it does not change the PAP.
-fn build_marking_without_pap(handling: HandlingRules) -> Marking {
+fn build_pap_clear_marking(handling: HandlingRules) -> Marking {
     Marking::stated(HandlingRules { pap: Pap::Clear, ..handling })
         .expect("it has no list or text that could be too long")
 }

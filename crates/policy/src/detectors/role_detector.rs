@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use super::field::decode_text;
-use super::findings::personal_data_implied_by_type;
+use super::findings::infer_personal_data_from_type;
 use super::impersonal::{
     follows_author_credit, is_impersonal_mailbox, is_toll_free_or_helpdesk, is_written_for_public,
 };
@@ -55,7 +55,7 @@ impl RoleDetector<'_> {
             return IdentifierRole::Attacker;
         }
 
-        let field = self.describe_field(unit, attribute, subject, &text);
+        let field = self.build_field_context(unit, attribute, subject, &text);
         match decode_variants(&text).map(|reading| self.detect_role_in_text(&reading, &field)).max() {
             Some(role) if role > IdentifierRole::Attacker && !is_public() => role,
             _ => IdentifierRole::Attacker,
@@ -63,7 +63,7 @@ impl RoleDetector<'_> {
     }
 
     /// Gathers what the unit says about an attribute, whose decoded value is `text`.
-    fn describe_field<'f>(
+    fn build_field_context<'f>(
         &self,
         unit: &'f Unit,
         attribute: &'f Attribute,
@@ -76,7 +76,7 @@ impl RoleDetector<'_> {
             unit,
             attribute,
             is_version: is_subject && is_dotted_number(text) && self.has_version_type(unit),
-            is_judged_by_type: is_subject && personal_data_implied_by_type(self.schema, unit).is_some(),
+            is_judged_by_type: is_subject && infer_personal_data_from_type(self.schema, unit).is_some(),
             is_published: is_written_for_public(&unit.marking, look_up_roles),
         }
     }

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::FieldRoles;
 
-use super::field::{common_prefix_len, find_identifier, split_into_fields};
+use super::field::{common_prefix_len, find_indicator_or_proposal_value, split_into_fields};
 use super::repeats::RestrictedValues;
 use super::restriction::Restriction;
 use super::role_detector::RoleDetector;
@@ -83,7 +83,7 @@ impl<'a> UnitSplitter<'a> {
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.
     fn find_restrictions(&self, unit: &Unit, depth: usize) -> (FieldFinding, Vec<(Range<usize>, FieldFinding)>) {
-        let subject = find_identifier(self.role_detector.schema, unit);
+        let subject = find_indicator_or_proposal_value(self.role_detector.schema, unit);
         let tagged_role = self.role_tags.find_role(unit);
         let fields = split_into_fields(unit);
 
@@ -128,7 +128,7 @@ impl<'a> UnitSplitter<'a> {
             attributes.iter().map(|attribute| self.role_detector.detect_role(unit, attribute, subject)).max();
 
         let mut finding = FieldFinding::default();
-        if let Some(source) = self.restricted.find_in_field(self.role_detector.schema, unit, attributes) {
+        if let Some(source) = self.restricted.find_inherited_restriction(self.role_detector.schema, unit, attributes) {
             let role = resolve_unknown_role(source.restriction.role, tagged_role);
             finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
             if !finding.restriction.is_empty() {

@@ -44,7 +44,7 @@ pub(super) fn scan_identifiers(text: &str, found: &mut dyn FnMut(IdentifierMatch
 /// Calls `found` for each international phone number until it returns `true`.
 fn scan_phones(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
     text.contains('+')
-        && find_whole_matches(&PHONE, text).any(|phone| is_phone(phone) && found(IdentifierMatch::Phone(phone)))
+        && find_whole_matches(&PHONE, text).any(|phone| has_phone_digit_count(phone) && found(IdentifierMatch::Phone(phone)))
 }
 
 /// Calls `found` for each IBAN until it returns `true`.
@@ -223,7 +223,7 @@ fn starts_with_version_suffix(after: &str) -> bool {
 }
 
 /// E.164: 8 to 15 digits.
-fn is_phone(text: &str) -> bool {
+fn has_phone_digit_count(text: &str) -> bool {
     (PHONE_DIGITS_MIN..=15).contains(&text.bytes().filter(u8::is_ascii_digit).count())
 }
 

@@ -6,8 +6,8 @@ use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use data_encoding::BASE64;
 
-use super::field::{decode_text, scalar_text};
-use super::names::{find_host_names, is_file_name, list_spellings};
+use super::field::{decode_text, decode_scalar_text};
+use super::names::{find_host_names, has_known_file_extension, list_spellings};
 use super::phrases::Phrase;
 use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
 
@@ -35,7 +35,7 @@ pub(super) fn for_each_value(
     };
 
     let mut collector = ValueCollector { on_value, chars_min: CHARS_MIN };
-    if let Some(value) = schema.value(unit).and_then(scalar_text) {
+    if let Some(value) = schema.value(unit).and_then(decode_scalar_text) {
         let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
         collector.add_indicator(&value, value_type, occurrence, is_labelled);
     }
@@ -54,11 +54,11 @@ fn collect_mentions(schema: &dyn Schema, unit: &Unit, collector: &mut ValueColle
         if roles.has(FieldRoles::PROSE)
             && let Some(prose) = decode_text(field)
         {
-            collector.add_from_prose(&prose, roles.has(FieldRoles::BODY));
+            collector.add_values_from_prose(&prose, roles.has(FieldRoles::BODY));
         }
     }
 
-    if let Some(name) = name.and_then(scalar_text) {
+    if let Some(name) = name.and_then(decode_scalar_text) {
         collector.add_spellings(ValueOccurrence::Mention, &name);
     }
 }
@@ -90,7 +90,7 @@ impl ValueCollector<'_> {
             ValueKind::Generic => return,
             // A victim's country or nationality identifies nobody, so other fields may repeat it unless it has its own label.
             ValueKind::Demographic | ValueKind::TargetCountry if !is_labelled => return,
-            ValueKind::Term => return self.add_from_prose(value, false),
+            ValueKind::Term => return self.add_values_from_prose(value, false),
             _ => {}
         }
 
@@ -125,7 +125,7 @@ impl ValueCollector<'_> {
     fn add_revealing_parts(&mut self, value: &str, occurrence: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
         // Free text: pick out the indicators in it. `false` means that it is not also added as a whole.
         if value.contains(char::is_whitespace) {
-            return self.add_from_prose(value, false);
+            return self.add_values_from_prose(value, false);
         }
 
         if !value.contains('/')
@@ -154,7 +154,7 @@ impl ValueCollector<'_> {
     fn add_url_host(&mut self, url: &str, kind: ValueKind) {
         if kind != ValueKind::Link {
             let host = strip_scheme(url).split(['/', '?', '#']).next().unwrap_or_default();
-            self.add_from_word(host);
+            self.add_values_from_word(host);
         }
     }
 
@@ -169,7 +169,7 @@ impl ValueCollector<'_> {
     }
 
     /// Adds the indicators that a text mentions. A short report body is also added whole, to detect verbatim copies.
-    fn add_from_prose(&mut self, prose: &str, is_body: bool) {
+    fn add_values_from_prose(&mut self, prose: &str, is_body: bool) {
         if is_body
             && let Some(phrase) =
                 Phrase::from_text(prose).filter(|all| !all.is_truncated && all.chars >= TOKEN_CHARS_MIN)
@@ -183,19 +183,19 @@ impl ValueCollector<'_> {
                 if word.contains("://") {
                     self.add_spellings(ValueOccurrence::Mention, strip_scheme(word));
                 } else if word.len() >= CHARS_MIN {
-                    self.add_from_word(word);
+                    self.add_values_from_word(word);
                 }
             }
         }
     }
 
     /// Adds the IP and email addresses, host names, hashes and similar tokens found in one word.
-    fn add_from_word(&mut self, word: &str) {
+    fn add_values_from_word(&mut self, word: &str) {
         let has_personal_identifier = self.add_identifiers(word);
 
         // The domain of an email address is shared with others, so it is not added by itself.
         if !has_personal_identifier {
-            for host in find_host_names(word).filter(|host| is_host(host)) {
+            for host in find_host_names(word).filter(|host| has_plausible_top_level_domain(host)) {
                 self.add_spellings(ValueOccurrence::Mention, &host);
             }
         }
@@ -267,10 +267,10 @@ fn strip_legal_form(name: &str) -> Option<&str> {
     FORMS.contains(&form.replace('.', "").to_ascii_lowercase().as_str()).then_some(rest)
 }
 
-fn is_host(name: &str) -> bool {
+fn has_plausible_top_level_domain(name: &str) -> bool {
     let top = name.rsplit('.').next().unwrap_or_default();
     let is_top_level = top.len() >= 2 && (top.starts_with("xn--") || top.bytes().all(|c| c.is_ascii_alphabetic()));
-    is_top_level && !is_file_name(name)
+    is_top_level && !has_known_file_extension(name)
 }
 
 /// Whether a DNS label identifies one machine (`ws-0147`) instead of a common service (`mail`, `intranet`).

@@ -24,19 +24,19 @@ pub(super) struct ImpossibleComparison {
 pub(super) fn find_impossible_comparison(policy: &Value) -> Option<ImpossibleComparison> {
     match policy {
         Value::Object(map) => {
-            if let Some(found) = check_entity_id(policy) {
+            if let Some(found) = find_impossible_entity_id(policy) {
                 return Some(found);
             }
-            map.iter().find_map(|(operator, operand)| find_in_operation(operator, operand))
+            map.iter().find_map(|(operator, operand)| find_impossible_comparison_in_operation(operator, operand))
         }
         Value::Array(items) => items.iter().find_map(find_impossible_comparison),
         _ => None,
     }
 }
 
-fn find_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleComparison> {
+fn find_impossible_comparison_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleComparison> {
     if COMPARISONS.contains(&operator)
-        && let Some(found) = check_comparison(operand)
+        && let Some(found) = find_impossible_operand(operand)
     {
         return Some(found);
     }
@@ -44,7 +44,7 @@ fn find_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleCompar
 }
 
 /// Finds an entity id that no input can have. Cedar checks action ids itself.
-fn check_entity_id(uid: &Value) -> Option<ImpossibleComparison> {
+fn find_impossible_entity_id(uid: &Value) -> Option<ImpossibleComparison> {
     let kind = uid.get("type")?.as_str()?;
     let id = uid.get("id")?.as_str()?;
     let ids = match kind {
@@ -65,13 +65,13 @@ fn check_entity_id(uid: &Value) -> Option<ImpossibleComparison> {
 
 const COMPARISONS: [&str; 5] = ["==", "!=", "contains", "containsAll", "containsAny"];
 
-fn check_comparison(sides: &Value) -> Option<ImpossibleComparison> {
+fn find_impossible_operand(sides: &Value) -> Option<ImpossibleComparison> {
     let left = sides.get("left")?;
     let right = sides.get("right")?;
-    check_attribute_against_literal(left, right).or_else(|| check_attribute_against_literal(right, left))
+    find_impossible_attribute_value(left, right).or_else(|| find_impossible_attribute_value(right, left))
 }
 
-fn check_attribute_against_literal(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
+fn find_impossible_attribute_value(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
     let access = attribute.get(".")?;
     let variable = access.get("left")?.get("Var")?.as_str()?;
     let name = access.get("attr")?.as_str()?;

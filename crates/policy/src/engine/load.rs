@@ -25,14 +25,14 @@ const WITHDRAW: &str = PolicyAction::Withdraw.action();
 const RANK_DEFAULT: u32 = 1_000;
 
 pub(super) fn build_engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
-    let mut builder = EngineBuilder::new(validate_bundle_layers(bundles)?)?;
+    let mut builder = EngineBuilder::new(validate_layers_and_get_baseline(bundles)?)?;
     bundles.iter().try_for_each(|bundle| builder.add_bundle(bundle))?;
     Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..builder.engine })
 }
 
 /// Requires the built-in baseline first, then ascending layers. Upper layers may carry an older schema as long as their policies
 /// validate against ours, so that hubs sharing a bundle can be upgraded one at a time.
-fn validate_bundle_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> {
+fn validate_layers_and_get_baseline(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> {
     let baseline = bundles.first().filter(|bundle| bundle.layer == Layer::Baseline).ok_or(EngineError::Layers)?;
     if !bundles.is_sorted_by(|a, b| a.layer < b.layer) {
         return Err(EngineError::Layers);
@@ -60,13 +60,13 @@ impl EngineBuilder {
         // change the baseline's digest, by which existing logs and saved decisions refer to it.
         let schema_text = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
         let (schema, _warnings) =
-            Schema::from_cedarschema_str(&schema_text).map_err(|e| policy_text_error(baseline, e))?;
+            Schema::from_cedarschema_str(&schema_text).map_err(|e| build_policy_text_error(baseline, e))?;
 
         // Cedar evaluates every policy in a set, so each action gets a set of its own.
         let entity_builder = EntityBuilder::new()?;
         let mut policies_by_action = BTreeMap::new();
         for name in list_action_names() {
-            let action = entity_builder.action_uid(name);
+            let action = entity_builder.build_action_uid(name);
             policies_by_action.insert(name, ActionPolicies { action, policies: PolicySet::new() });
         }
 
@@ -103,21 +103,21 @@ impl EngineBuilder {
 
     pub(crate) fn add_bundle(&mut self, bundle: &PolicyBundle) -> Result<(), EngineError> {
         if let Some(excess) = bounds::find_exceeded_limit(&bundle.policies) {
-            return Err(policy_text_error(bundle, excess));
+            return Err(build_policy_text_error(bundle, excess));
         }
 
         let parsed: PolicySet =
-            bundle.policies.parse().map_err(|e: cedar_policy::ParseErrors| policy_text_error(bundle, e))?;
+            bundle.policies.parse().map_err(|e: cedar_policy::ParseErrors| build_policy_text_error(bundle, e))?;
         if parsed.templates().next().is_some() {
-            return Err(policy_text_error(bundle, "templates are not supported"));
+            return Err(build_policy_text_error(bundle, "templates are not supported"));
         }
 
         let result = self.validator.validate(&parsed, ValidationMode::Strict);
         if let Some(error) = result.validation_errors().next() {
-            return Err(policy_text_error(bundle, error));
+            return Err(build_policy_text_error(bundle, error));
         }
         if let Some(warning) = result.validation_warnings().find(|warning| is_impossible_policy_warning(warning)) {
-            return Err(policy_text_error(bundle, warning));
+            return Err(build_policy_text_error(bundle, warning));
         }
 
         parsed.policies().try_for_each(|policy| self.add_policy(bundle, policy))
@@ -125,7 +125,7 @@ impl EngineBuilder {
 
     /// Checks one Cedar policy and its annotations, and adds it to the set of each action that it covers.
     fn add_policy(&mut self, bundle: &PolicyBundle, policy: &Policy) -> Result<(), EngineError> {
-        let annotation_error = |fault| annotation_error(bundle, policy, fault);
+        let annotation_error = |fault| build_annotation_error(bundle, policy, fault);
 
         let rule = self.parse_rule(bundle.layer, policy).map_err(annotation_error)?;
         let id = rule.id.clone();
@@ -133,7 +133,7 @@ impl EngineBuilder {
         self.register_rule(rule, policy).map_err(annotation_error)?;
 
         // Cedar checks types but not values, so a `forbid` with a misspelt value would protect nothing.
-        let json = policy.to_json().map_err(|e| policy_text_error(bundle, e))?;
+        let json = policy.to_json().map_err(|e| build_policy_text_error(bundle, e))?;
         if let Some(ImpossibleComparison { attribute, word, known }) = literals::find_impossible_comparison(&json) {
             return Err(EngineError::Word { bundle: bundle.name.clone(), policy: id, attribute, word, known });
         }
@@ -149,7 +149,7 @@ impl EngineBuilder {
         let actions = policy.action_constraint();
         for set in self.engine.policies_by_action.values_mut() {
             if includes_action(&actions, &set.action) {
-                set.policies.add(renamed.clone()).map_err(|e| policy_text_error(bundle, e))?;
+                set.policies.add(renamed.clone()).map_err(|e| build_policy_text_error(bundle, e))?;
             }
         }
         Ok(())
@@ -238,7 +238,7 @@ impl EngineBuilder {
     /// default label.
     fn check_only_restricts(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
         let touches =
-            |action: &str| includes_action(&policy.action_constraint(), &self.engine.entity_builder.action_uid(action));
+            |action: &str| includes_action(&policy.action_constraint(), &self.engine.entity_builder.build_action_uid(action));
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.has_only_action(policy, action));
 
         let is_allowed = match (bundle.layer, policy.effect()) {
@@ -260,7 +260,7 @@ impl EngineBuilder {
 
     fn has_only_action(&self, policy: &Policy, action: &str) -> bool {
         let ActionConstraint::Eq(uid) = policy.action_constraint() else { return false };
-        uid == self.engine.entity_builder.action_uid(action)
+        uid == self.engine.entity_builder.build_action_uid(action)
     }
 }
 
@@ -306,7 +306,7 @@ fn variable_name(json: &Value) -> Option<&str> {
     json.get("Var")?.as_str()
 }
 
-fn annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnnotationError) -> EngineError {
+fn build_annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnnotationError) -> EngineError {
     let id = match policy.annotation("id") {
         Some(id) => id.to_owned(),
         None => policy.id().to_string(),
@@ -314,7 +314,7 @@ fn annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnnotatio
     EngineError::Annotation { bundle: bundle.name.clone(), policy: id, fault }
 }
 
-fn policy_text_error(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {
+fn build_policy_text_error(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {
     EngineError::Text { bundle: bundle.name.clone(), reason: reason.to_string() }
 }
 

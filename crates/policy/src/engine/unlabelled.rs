@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
 
-use super::{Engine, deciding_rule_ids};
+use super::{Engine, collect_deciding_rule_ids};
 
 /// The Cedar action whose rules assign a default TLP to unlabelled content.
 pub(super) const LABEL: &str = "label";
@@ -21,7 +21,7 @@ impl Engine {
         else {
             return Tlp::Red;
         };
-        deciding_rule_ids(&answer)
+        collect_deciding_rule_ids(&answer)
             .into_iter()
             .filter_map(|id| self.defaults.get(id).copied())
             .max()

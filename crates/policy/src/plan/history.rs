@@ -33,7 +33,7 @@ impl ReleasePlan {
         let granted_classes = find_granted_classes(&audit, earlier, scope);
 
         let decisions = decide_within_grant(engine, &audit, &granted_classes, hubs);
-        let context = audit.context();
+        let context = audit.build_decision_context();
         (audit.answers, audit.decisions) = deduplicate_with_indices(decisions.into_iter());
         audit.relay = audit.classes.iter().map(|class| engine.relay(class, &context)).collect();
 
@@ -52,7 +52,7 @@ fn decide_within_grant(
     granted_classes: &BTreeSet<u32>,
     hubs: &BTreeSet<HubId>,
 ) -> Vec<RecordedDecision> {
-    let context = audit.context();
+    let context = audit.build_decision_context();
     let mut decisions = Vec::with_capacity(audit.decisions.len());
     for (index, class) in (0u32..).zip(&audit.classes) {
         for recipient in &audit.recipients {

@@ -41,7 +41,7 @@ pub(super) fn build_decision_table(
 
     // Decide who may read each class. Each distinct answer is stored once, and `indices` points to one
     // for every class and recipient.
-    let (answers, indices) = decide_all(engine, &classes, &principals, &situation);
+    let (answers, indices) = decide_releases_and_deduplicate(engine, &classes, &principals, &situation);
 
     // Decide who may forward each class in encrypted form.
     let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
@@ -71,7 +71,7 @@ pub(super) fn build_decision_table(
 }
 
 /// Decides on every class for every hub. Returns the distinct decisions, and an index into them for each pair.
-fn decide_all(
+fn decide_releases_and_deduplicate(
     engine: &Engine,
     classes: &BTreeMap<Vec<u8>, &MarkingClass>,
     principals: &[HubPrincipal],

@@ -37,7 +37,7 @@ impl ReleasePlan {
     /// Pairs each unit that a review could release with each rule that holds it.
     fn list_reviewable_holds(&self) -> Vec<(u32, &Arc<Rule>)> {
         // Each unit is listed for one hub at most, and not at all if any hub receives it.
-        let mut skip = self.released_unit_mask();
+        let mut skip = self.build_released_unit_mask();
 
         let mut holds = Vec::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
@@ -56,7 +56,7 @@ impl ReleasePlan {
     }
 
     /// Returns, for each unit, whether any hub receives it.
-    fn released_unit_mask(&self) -> Vec<bool> {
+    fn build_released_unit_mask(&self) -> Vec<bool> {
         let mut flags = vec![false; self.units.len()];
         for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
             if let Some(is_released) = flags.get_mut(*unit as usize) {

@@ -69,7 +69,7 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
     // Allow only one padded length for a given content, so that padding is not a covert channel.
     ensure(padme(end) == Some(padded_bytes), ContentError::Padding)?;
 
-    let (opening, head_end, payload_bytes) = parse_content(content).ok_or(ContentError::Shape)?;
+    let (opening, head_end, payload_bytes) = parse_opening_and_payload_head(content).ok_or(ContentError::Shape)?;
     let payload = (LENGTH_BYTES + head_end) as u64..end;
     // The total length is minimal only if every CBOR head uses its shortest form.
     if payload.start.checked_add(payload_bytes) != Some(end)
@@ -83,7 +83,7 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
 }
 
 /// Returns the opening, the payload's offset and its declared length.
-fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
+fn parse_opening_and_payload_head(content: &[u8]) -> Option<(Opening, usize, u64)> {
     let mut decoder = Decoder::new(content);
     if decoder.array().ok()? != Some(4) {
         return None;

@@ -154,7 +154,7 @@ impl HeaderParams {
     /// # Errors
     /// [`HeaderError::Padded`] or [`HeaderError::Stanzas`] if a receiver would reject the header.
     pub fn complete(self, commitment: KeyCommitment, segment_root: SegmentRoot) -> Result<EnvelopeHeader, HeaderError> {
-        self.check()?;
+        self.check_length_and_stanza_count()?;
         Ok(EnvelopeHeader { params: self, commitment, segment_root, extensions: HeaderExtensions::default() })
     }
 
@@ -164,7 +164,7 @@ impl HeaderParams {
         BodyLayout::new(usize::from(stanzas), self.padded_bytes)
     }
 
-    fn check(&self) -> Result<(), HeaderError> {
+    fn check_length_and_stanza_count(&self) -> Result<(), HeaderError> {
         if self.padded_bytes > OBJECT_BYTES_MAX || padme(self.padded_bytes) != Some(self.padded_bytes) {
             return Err(HeaderError::Padded(self.padded_bytes));
         }
@@ -341,7 +341,7 @@ impl EnvelopeHeader {
             salt: map.salt,
             padded_bytes: map.padded_bytes,
         };
-        params.check()?;
+        params.check_length_and_stanza_count()?;
 
         Ok(Self { params, commitment, segment_root, extensions })
     }

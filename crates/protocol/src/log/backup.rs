@@ -56,7 +56,7 @@ impl Backup {
     /// # Errors
     /// [`BackupError::TooLarge`].
     pub fn to_payload(&self, share_bytes: usize) -> Result<Vec<u8>, BackupError> {
-        self.pad_payload(&codec::encode(self), share_bytes)
+        self.frame_and_pad_payload(&codec::encode(self), share_bytes)
     }
 
     /// Like [`Backup::to_payload`], with the audit part of the slot leaf that carries the backup. Otherwise only the next backup has
@@ -73,7 +73,7 @@ impl Backup {
         encoded.extend(codec::encode(&SLOT_AUDIT_KEY));
         encoded.extend(codec::encode(slot));
 
-        self.pad_payload(&encoded, share_bytes)
+        self.frame_and_pad_payload(&encoded, share_bytes)
     }
 
     /// The audit part that [`Backup::to_payload_with_slot`] added, if it belongs to the slot leaf with this opening.
@@ -89,7 +89,7 @@ impl Backup {
         extensions.slot_audit.filter(|audit| audit.check(slot).is_ok())
     }
 
-    fn pad_payload(&self, encoded: &[u8], share_bytes: usize) -> Result<Vec<u8>, BackupError> {
+    fn frame_and_pad_payload(&self, encoded: &[u8], share_bytes: usize) -> Result<Vec<u8>, BackupError> {
         let needed = LENGTH_BYTES + encoded.len();
         let too_large = || BackupError::TooLarge { leaves: self.leaves.len(), bytes: needed };
         if self.leaves.len() > BACKUP_LEAVES_MAX {

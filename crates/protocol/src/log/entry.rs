@@ -39,7 +39,7 @@ impl Entry {
     /// Checks the header against the leaf's binding and the opening against its commitment, and that neither is missing or surplus.
     pub fn check(self, consortium: &ConsortiumId, log: &LogId) -> Result<CheckedEntry, EntryError> {
         let header = match (&self.header, self.leaf.flags.header_follows) {
-            (Some(wire), true) => check_header(&self.leaf, wire, consortium, log)?,
+            (Some(wire), true) => verify_and_parse_header(&self.leaf, wire, consortium, log)?,
             (None, false) => None,
             (None, true) => return Err(EntryError::HeaderMissing),
             (Some(_), false) => return Err(EntryError::HeaderSurplus),
@@ -59,7 +59,7 @@ impl Entry {
     }
 }
 
-fn check_header(
+fn verify_and_parse_header(
     leaf: &Leaf,
     wire: &[u8],
     consortium: &ConsortiumId,

@@ -117,7 +117,7 @@ impl EvidenceShare {
 
             // The proof shows that the newer tree does not extend the older one, but not where they diverge.
             None => {
-                self.verify_transcript(&older.checkpoint, &newer.checkpoint)?;
+                self.verify_roots_conflict(&older.checkpoint, &newer.checkpoint)?;
                 None
             }
         };
@@ -126,7 +126,7 @@ impl EvidenceShare {
     }
 
     /// Derives the prefix root that `new` commits to. A fork is proven if it differs from the root of `old`.
-    fn verify_transcript(&self, old: &Checkpoint, new: &Checkpoint) -> Result<(), EvidenceError> {
+    fn verify_roots_conflict(&self, old: &Checkpoint, new: &Checkpoint) -> Result<(), EvidenceError> {
         let contradiction = if old.size == new.size {
             if !self.transcript.is_empty() {
                 return Err(MerkleError::ProofLength.into());

@@ -292,7 +292,7 @@ impl PublicShare {
             other => return Err(ShareError::NotPublic(other)),
         };
 
-        decoded.check_against_leaf(leaf, log)?;
+        decoded.check_binding_and_fields(leaf, log)?;
         Ok(decoded)
     }
 
@@ -335,7 +335,7 @@ impl PublicShare {
         }
     }
 
-    fn check_against_leaf(&self, leaf: &Leaf, log: &LogId) -> Result<(), ShareError> {
+    fn check_binding_and_fields(&self, leaf: &Leaf, log: &LogId) -> Result<(), ShareError> {
         if self.binding().is_some_and(|binding| binding != leaf.binding) {
             return Err(ShareError::Binding(leaf.kind));
         }
@@ -348,7 +348,7 @@ impl PublicShare {
             Self::KeyEpoch(share) if share.log_keys.is_none() && share.encryption_period.is_none() => {
                 Err(ShareError::NothingChanges)
             }
-            Self::Heads(share) => share.check_sorted_and_foreign(log),
+            Self::Heads(share) => share.validate_heads(log),
             _ => Ok(()),
         }
     }
@@ -359,7 +359,7 @@ fn decode_share<T: Encode<()> + for<'b> Decode<'b, ()>>(leaf: &Leaf, share: &[u8
 }
 
 impl HeadsShare {
-    fn check_sorted_and_foreign(&self, own: &LogId) -> Result<(), ShareError> {
+    fn validate_heads(&self, own: &LogId) -> Result<(), ShareError> {
         let ascending = self.heads.is_sorted_by(|a, b| a.log < b.log);
         let foreign = self.heads.iter().all(|head| head.log != *own);
         if ascending && foreign && self.heads.len() <= HEADS_PER_LEAF_MAX { Ok(()) } else { Err(ShareError::Heads) }

@@ -195,7 +195,7 @@ impl Slot {
     pub fn build(start: UnixSeconds, seed: &Blinding, statements: Vec<SlotStatement>) -> Result<Self, SlotError> {
         ensure(statements.len() <= SLOT_STATEMENTS_MAX, SlotError::Count(statements.len()))?;
 
-        let mut leaves = salt_and_pad(seed, statements);
+        let mut leaves = build_padded_salted_leaves(seed, statements);
 
         // Sorting by salted hash hides the order in which the statements were made.
         leaves.sort_unstable_by_key(|(hash, _, _)| *hash);
@@ -235,7 +235,7 @@ impl Slot {
 }
 
 /// Returns each statement with its hash and salt. Empty ones pad the list to a power of two, to hide their number.
-fn salt_and_pad(seed: &Blinding, statements: Vec<SlotStatement>) -> Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> {
+fn build_padded_salted_leaves(seed: &Blinding, statements: Vec<SlotStatement>) -> Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> {
     let padded_count = statements.len().next_power_of_two();
     let mut statements = statements.into_iter();
     let mut leaves = Vec::with_capacity(padded_count);

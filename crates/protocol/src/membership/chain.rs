@@ -104,7 +104,7 @@ impl RosterChain {
     /// conflict would bypass the newest officers' signatures.
     pub(super) fn find_position(&self, body: &RosterBody) -> Result<RosterChainPosition<'_>, RosterError> {
         if let [first, second] = body.predecessors.as_slice() {
-            return self.find_position_after_twins(first, second);
+            return self.find_position_after_conflict(first, second);
         }
 
         let Some(parent) = body.predecessors.first().and_then(|digest| self.by_digest(digest)) else {
@@ -121,7 +121,7 @@ impl RosterChain {
     }
 
     /// Finds the position of a roster that resolves the conflict between two known rosters, given in ascending digest.
-    fn find_position_after_twins(
+    fn find_position_after_conflict(
         &self,
         first: &RosterDigest,
         second: &RosterDigest,
@@ -134,7 +134,7 @@ impl RosterChain {
         };
         let before = self.before(twins.first()).ok_or(RosterError::Predecessor)?;
 
-        Ok(RosterChainPosition::from_twins(before, twins, [*first, *second]))
+        Ok(RosterChainPosition::from_conflicting_rosters(before, twins, [*first, *second]))
     }
 
     /// The newest accepted version. During a conflict, callers must also apply [`RosterChain::taken_out_by_twins`] and grant no

@@ -174,7 +174,7 @@ impl EnrolmentRequest {
         check_age(body.created, now)?;
 
         // The roster entry that would result must be valid too.
-        let manifest = check_manifest(&body)?;
+        let manifest = decode_and_check_manifest(&body)?;
         check_newcomer(&build_hub_entry(&body, &manifest))?;
 
         // Each key signs the whole request, so that nobody can enrol another party's key.
@@ -320,7 +320,7 @@ fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), EnrolmentErro
 }
 
 /// The log must be this hub's, under this domain, and not start later than the request.
-fn check_manifest(body: &EnrolmentBody) -> Result<Canonical<LogManifest>, EnrolmentError> {
+fn decode_and_check_manifest(body: &EnrolmentBody) -> Result<Canonical<LogManifest>, EnrolmentError> {
     let manifest = LogManifest::decode(&body.log_manifest)?;
     let log = manifest.value();
     let own = log.consortium == body.consortium && log.hub == body.hub && log.origin.domain() == body.domain;

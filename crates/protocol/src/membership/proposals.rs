@@ -111,7 +111,7 @@ impl ProposalMessage {
 
         // Rosters get the first share of the size budget.
         if let Some(chain) = chain {
-            message.add_rosters(chain, &other.known_rosters, &mut budget);
+            message.announce_and_attach_rosters(chain, &other.known_rosters, &mut budget);
         }
 
         // Only some kinds of document travel by this exchange.
@@ -124,7 +124,7 @@ impl ProposalMessage {
             // Announce every part, even one that we do not send, so that the other side does not send it to us.
             message.known_parts.insert(digest);
             let is_missing = !other.known_parts.contains(&digest);
-            if is_missing && budget.try_spend(part.bytes.len()) {
+            if is_missing && budget.add_and_check_limit(part.bytes.len()) {
                 message.parts.push(part.clone());
             }
         }
@@ -133,10 +133,10 @@ impl ProposalMessage {
     }
 
     /// Lists every roster of `chain`, and includes those that are not `known` to the other side and fit the budget.
-    fn add_rosters(&mut self, chain: &RosterChain, known: &BTreeSet<RosterDigest>, budget: &mut ContentBudget) {
+    fn announce_and_attach_rosters(&mut self, chain: &RosterChain, known: &BTreeSet<RosterDigest>, budget: &mut ContentBudget) {
         for roster in chain.iter() {
             self.known_rosters.insert(roster.digest());
-            if !known.contains(&roster.digest()) && budget.try_spend(codec::encode(roster.signed()).len()) {
+            if !known.contains(&roster.digest()) && budget.add_and_check_limit(codec::encode(roster.signed()).len()) {
                 self.rosters.push(roster.signed().clone());
             }
         }
@@ -151,7 +151,7 @@ struct ContentBudget {
 
 impl ContentBudget {
     /// Returns whether `bytes` more fit. After one refusal nothing fits, so the rosters in a message have no gap.
-    fn try_spend(&mut self, bytes: usize) -> bool {
+    fn add_and_check_limit(&mut self, bytes: usize) -> bool {
         self.spent_bytes = self.spent_bytes.saturating_add(bytes);
         self.spent_bytes <= CONTENT_BYTES_MAX
     }

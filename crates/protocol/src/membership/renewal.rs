@@ -183,7 +183,7 @@ impl RenewalRequest {
         }
 
         check_next_keys_unused(roster, hub, &body)?;
-        check_new_log_keys(hub, body.log.as_ref())?;
+        check_log_accepts_new_keys(hub, body.log.as_ref())?;
         check_new_encryption_periods(hub, &body.encryption_keys)?;
         Ok(CheckedRenewal { body })
     }
@@ -276,7 +276,7 @@ fn check_next_keys_unused(roster: &VerifiedRoster, hub: &HubEntry, body: &Renewa
 }
 
 /// Checks that new log keys are for the hub's current log, and that this log has not ended.
-fn check_new_log_keys(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
+fn check_log_accepts_new_keys(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
     let Some(next) = next else { return Ok(()) };
     let log = hub.current_log().filter(|log| log.id == next.log).ok_or(RenewalError::NotItsLog)?;
     let is_open = log.keys.last().is_some_and(|period| period.until.is_none());

@@ -30,8 +30,8 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
 
     // No key may be used twice, even for different purposes.
     SeenKeys::default().insert_roster_keys(body)?;
-    check_domains(body)?;
-    check_countries(body)?;
+    check_domains_unique(body)?;
+    check_countries_and_hub_count(body)?;
 
     check_associates(body)?;
     check_groups(body)
@@ -144,9 +144,9 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
         }
     }
 
-    check_key_count(hub.tls_keys.len(), "tls keys")?;
+    check_nonempty_within_limit(hub.tls_keys.len(), "tls keys")?;
     check_ascending(hub.tls_keys.iter(), "tls keys")?;
-    check_key_count(hub.encryption_keys.len(), "encryption keys")?;
+    check_nonempty_within_limit(hub.encryption_keys.len(), "encryption keys")?;
     check_ascending(hub.encryption_keys.iter().map(|key| key.period), "encryption keys")?;
     check_ascending(hub.encryption_keys.iter().map(|key| key.active_from), "encryption keys")?;
 
@@ -154,7 +154,7 @@ fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
 }
 
 fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
-    check_key_count(hub.logs.len(), "logs")?;
+    check_nonempty_within_limit(hub.logs.len(), "logs")?;
     let mut origins = Vec::new();
     for log in &hub.logs {
         let origin = Origin::parse(&log.origin);
@@ -170,7 +170,7 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
 }
 
 fn check_log_key_periods(log: &LogEntry) -> Result<(), RosterBodyError> {
-    check_key_count(log.keys.len(), "log keys")?;
+    check_nonempty_within_limit(log.keys.len(), "log keys")?;
     let have_length = log.keys.iter().all(|period| period.until.is_none_or(|until| period.from < until));
     let ascend = log.keys.is_sorted_by(|earlier, later| earlier.until.is_some_and(|until| until <= later.from));
     if have_length && ascend { Ok(()) } else { Err(RosterBodyError::LogPeriods { origin: log.origin.clone() }) }
@@ -234,13 +234,13 @@ fn check_not_reused(inserted: bool, what: &'static str) -> Result<(), RosterBody
     if inserted { Ok(()) } else { Err(RosterBodyError::Reused(what)) }
 }
 
-fn check_domains(body: &RosterBody) -> Result<(), RosterBodyError> {
+fn check_domains_unique(body: &RosterBody) -> Result<(), RosterBodyError> {
     let mut domains = BTreeSet::new();
     let mut in_standing = body.hubs.iter().filter(|hub| hub.status.in_standing());
     in_standing.try_for_each(|hub| check_not_reused(domains.insert(&hub.domain), "domain"))
 }
 
-fn check_countries(body: &RosterBody) -> Result<(), RosterBodyError> {
+fn check_countries_and_hub_count(body: &RosterBody) -> Result<(), RosterBodyError> {
     check_limit(body.exceptions.len(), EXCEPTIONS_MAX, "exceptions")?;
     let mut excepted = BTreeSet::new();
     for text in &body.exceptions {
@@ -283,7 +283,7 @@ fn check_groups(body: &RosterBody) -> Result<(), RosterBodyError> {
     Ok(())
 }
 
-fn check_key_count(count: usize, what: &'static str) -> Result<(), RosterBodyError> {
+fn check_nonempty_within_limit(count: usize, what: &'static str) -> Result<(), RosterBodyError> {
     check_limit(count, KEYS_PER_HUB_MAX, what)?;
     if count == 0 { Err(RosterBodyError::Missing(what)) } else { Ok(()) }
 }

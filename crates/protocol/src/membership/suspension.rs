@@ -118,7 +118,7 @@ impl SignedSuspension {
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedSuspension, SuspensionError> {
         let stated = self.verify_as_stated(chain, now, verifier)?;
-        self.check_officer(&stated.body, &chain.effective(), verifier)?;
+        self.verify_officer_signature(&stated.body, &chain.effective(), verifier)?;
         Ok(stated)
     }
 
@@ -131,7 +131,7 @@ impl SignedSuspension {
     ) -> Result<VerifiedSuspension, SuspensionError> {
         let body: SuspensionBody = codec::decode(&self.body, STATEMENT_BYTES_MAX)?;
         let roster = chain.by_digest(&body.roster).ok_or(SuspensionError::UnknownRoster(body.roster))?;
-        self.check_officer(&body, roster, verifier)?;
+        self.verify_officer_signature(&body, roster, verifier)?;
 
         ensure(body.consortium == roster.consortium(), SuspensionError::Consortium)?;
         ensure(roster.hub(&body.hub).is_some(), SuspensionError::UnknownHub(body.hub))?;
@@ -144,7 +144,7 @@ impl SignedSuspension {
         Ok(VerifiedSuspension { body, signed: self.clone() })
     }
 
-    fn check_officer(
+    fn verify_officer_signature(
         &self,
         body: &SuspensionBody,
         roster: &VerifiedRoster,
@@ -177,7 +177,7 @@ impl VerifiedSuspension {
     }
 
     /// Whether both statements describe the same suspension, ignoring the end time.
-    fn equals_ignoring_end_time(&self, other: &Self) -> bool {
+    fn has_same_hub_officer_and_start(&self, other: &Self) -> bool {
         self.body.hub == other.body.hub && self.body.issued == other.body.issued && self.body.role == other.body.role
     }
 }
@@ -208,7 +208,7 @@ impl Suspensions {
         let rank = |one: &VerifiedSuspension| (one.body.until, one.signed.body.clone());
 
         if known.iter().any(|other| is_close(other) && rank(other) <= rank(&suspension)) {
-            let is_known = known.iter().any(|one| one.equals_ignoring_end_time(&suspension));
+            let is_known = known.iter().any(|one| one.has_same_hub_officer_and_start(&suspension));
             return if is_known { Ok(false) } else { Err(SuspensionError::TooOften) };
         }
 

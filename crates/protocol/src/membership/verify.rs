@@ -34,7 +34,7 @@ pub fn verify_founding(
 
     let digest = roster_digest(&signed.body);
     let all = body.officers.len();
-    check_quorum(signed, &roster_signing_bytes(&consortium, body.version, &digest), &body.officers, all, verifier)?;
+    verify_quorum_signatures(signed, &roster_signing_bytes(&consortium, body.version, &digest), &body.officers, all, verifier)?;
 
     Ok(VerifiedRoster::new(body, signed.clone(), digest, consortium))
 }
@@ -83,7 +83,7 @@ impl<'a> RosterChainPosition<'a> {
 
     /// The position after a conflict. It continues `before`, so that nothing in a conflicting roster can bind or block the
     /// officers.
-    pub(super) fn from_twins(
+    pub(super) fn from_conflicting_rosters(
         before: &'a VerifiedRoster,
         twins: &SameVersionRosters,
         predecessors: [RosterDigest; 2],
@@ -105,7 +105,7 @@ impl<'a> RosterChainPosition<'a> {
             return Err(RosterError::FromTheFuture { issued: body.issued, now });
         }
 
-        check_immutable_fields(self.before.body(), body)
+        check_changes_allowed(self.before.body(), body)
     }
 
     /// Checks that `body` has the version, consortium and predecessors that belong to this position.
@@ -138,14 +138,14 @@ impl<'a> RosterChainPosition<'a> {
         if let Some(rescue) = &signed.rescue {
             rescue.verify(self.before, body.version, digest, verifier)?;
             // As for the founding roster, every listed officer must sign, to prove possession of their keys.
-            return check_quorum(signed, &message, &body.officers, body.officers.len(), verifier);
+            return verify_quorum_signatures(signed, &message, &body.officers, body.officers.len(), verifier);
         }
 
         // The previous officers' keys may be stolen, so they cannot overrule a rescue.
         ensure(!self.needs_rescue, RosterError::RescueNeeded)?;
 
         let previous = self.before.body();
-        check_quorum(signed, &message, &previous.officers, previous.quorum as usize, verifier)
+        verify_quorum_signatures(signed, &message, &previous.officers, previous.quorum as usize, verifier)
     }
 }
 
@@ -188,7 +188,7 @@ pub(super) fn verify_at_position(
 }
 
 /// Checks that `new` differs from `old` only in ways that a successor may.
-fn check_immutable_fields(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
+fn check_changes_allowed(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     ensure(new.nonce == old.nonce, RosterError::Changed("nonce"))?;
     ensure(new.issued >= old.issued, RosterError::Changed("an earlier time of issue"))?;
 
@@ -259,7 +259,7 @@ fn is_period_continued(old: &LogKeyPeriod, new: &LogKeyPeriod, earliest_end: Uni
 ///
 /// Officers are the people who sign the roster, the consortium's member list, and each is identified by a role. Any
 /// unknown signer or bad signature rejects the roster, even if enough good ones remain.
-fn check_quorum(
+fn verify_quorum_signatures(
     signed: &SignedRoster,
     message: &[u8],
     officers: &[Officer],

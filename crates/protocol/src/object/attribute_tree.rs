@@ -72,7 +72,7 @@ impl<'a> AttributeTree<'a> {
         let is_parallel = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
         let (nodes, frame_nodes) = hash_all_leaves(units, &layout, &salts, &native_digest, is_parallel);
 
-        let root = merge_with_frame(nodes, &frame_nodes)
+        let root = merge_into_subtrees(nodes, &frame_nodes)
             .as_slice()
             .first()
             .expect("a tree has at least the system leaves")
@@ -115,7 +115,7 @@ impl<'a> AttributeTree<'a> {
         let mut shown = shown.iter();
         let hidden =
             hash_unit_leaves(self.units, &self.layout, &self.salts, &mut || !shown.next().copied().unwrap_or_default());
-        merge_with_frame(hidden, &self.frame).into_nodes().into_iter().map(|node| node.hash).collect()
+        merge_into_subtrees(hidden, &self.frame).into_nodes().into_iter().map(|node| node.hash).collect()
     }
 }
 
@@ -149,21 +149,21 @@ struct RegionProgress {
 
 impl RegionProgress {
     /// Advances over a unit's own leaf and those of its attributes, and hashes the wanted ones.
-    fn hash_unit(&mut self, hasher: &mut LeafHasher, unit: &Unit, marking: &[u8], is_wanted: &mut dyn FnMut() -> bool) {
+    fn hash_wanted_unit_leaves(&mut self, hasher: &mut LeafHasher, unit: &Unit, marking: &[u8], is_wanted: &mut dyn FnMut() -> bool) {
         if is_wanted() {
-            self.hash_next_leaf(hasher, &build_unit_leaf(unit, marking));
+            self.hash_and_push_leaf(hasher, &build_unit_leaf(unit, marking));
         }
         self.next_leaf += 1;
 
         for Attribute { path, value } in &unit.attributes {
             if is_wanted() {
-                self.hash_next_leaf(hasher, &LeafContent::Attribute { marking, prefix: path, tail: &[], value });
+                self.hash_and_push_leaf(hasher, &LeafContent::Attribute { marking, prefix: path, tail: &[], value });
             }
             self.next_leaf += 1;
         }
     }
 
-    fn hash_next_leaf(&mut self, hasher: &mut LeafHasher, content: &LeafContent<'_>) {
+    fn hash_and_push_leaf(&mut self, hasher: &mut LeafHasher, content: &LeafContent<'_>) {
         let index = self.next_leaf;
         self.nodes.push_leaf(index, hasher.hash(&self.salts.derive_salt(index), index, content));
     }
@@ -190,14 +190,14 @@ fn hash_unit_leaves(
     for (unit, &region_index) in units.iter().zip(&layout.unit_regions) {
         let Some(region) = layout.regions.get(region_index as usize) else { continue };
         let Some(progress) = progress_by_region.get_mut(region_index as usize) else { continue };
-        progress.hash_unit(&mut hasher, &unit, &region.encoded, is_wanted);
+        progress.hash_wanted_unit_leaves(&mut hasher, &unit, &region.encoded, is_wanted);
     }
 
     progress_by_region.into_iter().flat_map(|progress| progress.nodes.into_nodes()).collect()
 }
 
 /// Merges the unit nodes with the padding and system nodes into maximal complete subtrees.
-fn merge_with_frame(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
+fn merge_into_subtrees(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
     nodes.extend(frame);
     Subtrees::from_unsorted(nodes)
 }
@@ -212,16 +212,16 @@ fn hash_system_and_padding(layout: &TreeLayout, mut salts: Salts, native_digest:
     // Padding fills the space before each region, and after the last.
     let mut end = SYSTEM_LEAVES;
     for (_, region) in layout.regions_in_tree_order() {
-        hash_padding(end..region.start, &mut salts, &mut hasher, &mut nodes);
+        append_padding_hashes(end..region.start, &mut salts, &mut hasher, &mut nodes);
         end = region.start + region.used;
     }
-    hash_padding(end..layout.leaves, &mut salts, &mut hasher, &mut nodes);
+    append_padding_hashes(end..layout.leaves, &mut salts, &mut hasher, &mut nodes);
 
     nodes.into_nodes()
 }
 
 /// Appends the hashes of the padding `leaves` to `nodes`.
-fn hash_padding(leaves: Range<u64>, salts: &mut Salts, hasher: &mut LeafHasher, nodes: &mut Subtrees) {
+fn append_padding_hashes(leaves: Range<u64>, salts: &mut Salts, hasher: &mut LeafHasher, nodes: &mut Subtrees) {
     match salts {
         // A seed tree gives the hash of a whole subtree of padding in one step.
         Salts::Tree(tree) => {

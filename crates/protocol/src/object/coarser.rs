@@ -42,8 +42,8 @@ impl CoarserForm {
         let coarser = match self {
             Self::Network => generalise_to_network(&text),
             Self::MailDomain => extract_mail_domain(&text),
-            Self::Hour => split_timestamp(&text).map(|(day, hour, zone)| format!("{day}T{hour}:00:00{zone}")),
-            Self::Day => split_timestamp(&text).map(|(day, _, zone)| format!("{day}T00:00:00{zone}")),
+            Self::Hour => parse_date_hour_and_zone(&text).map(|(day, hour, zone)| format!("{day}T{hour}:00:00{zone}")),
+            Self::Day => parse_date_hour_and_zone(&text).map(|(day, _, zone)| format!("{day}T00:00:00{zone}")),
             Self::AutonomousSystem | Self::Country | Self::Pseudonym => None,
         };
         coarser.map(|coarser| format!("\"{coarser}\""))
@@ -224,7 +224,7 @@ fn extract_mail_domain(text: &str) -> Option<String> {
 }
 
 /// Splits an RFC 3339 time stamp into date, hour and zone.
-fn split_timestamp(text: &str) -> Option<(&str, &str, &str)> {
+fn parse_date_hour_and_zone(text: &str) -> Option<(&str, &str, &str)> {
     let (day, time) = text.split_once('T')?;
     let (hour, rest) = time.split_once(':')?;
     let (minute, rest) = rest.split_once(':')?;

@@ -58,7 +58,7 @@ impl MarkingRegion {
     /// Makes room for a unit and its attributes, and charges their paths to `budget`.
     fn reserve_leaves(&mut self, unit: &Unit, budget: &mut PathSizeBudget) -> Result<(), ObjectError> {
         let paths_bytes = unit.attributes.iter().map(|attribute| path_bytes(&attribute.path)).sum();
-        budget.add_within_limits(unit.attributes.len(), paths_bytes, self.encoded.len())?;
+        budget.add_and_check_limits(unit.attributes.len(), paths_bytes, self.encoded.len())?;
         self.used += 1 + unit.attributes.len() as u64;
         Ok(())
     }
@@ -112,7 +112,7 @@ fn find_or_add_region(
     markings: &mut MarkingInterner,
     regions: &mut Vec<MarkingRegion>,
 ) -> Result<u32, ObjectError> {
-    if let Some(index) = markings.look_up_number(marking) {
+    if let Some(index) = markings.look_up_and_cache_number(marking) {
         return Ok(index);
     }
 
@@ -139,7 +139,7 @@ pub(crate) struct PathSizeBudget(u64);
 
 impl PathSizeBudget {
     /// Adds a unit's sizes and enforces the limits.
-    pub(crate) fn add_within_limits(
+    pub(crate) fn add_and_check_limits(
         &mut self,
         attributes: usize,
         octets: u64,

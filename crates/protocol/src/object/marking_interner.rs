@@ -14,7 +14,7 @@ pub(super) struct MarkingInterner {
 }
 
 impl MarkingInterner {
-    pub(super) fn look_up_number(&mut self, marking: &Marking) -> Option<u32> {
+    pub(super) fn look_up_and_cache_number(&mut self, marking: &Marking) -> Option<u32> {
         if let Some((_, number)) = self.by_address.get(&marking.pointer_address()) {
             return Some(*number);
         }
@@ -23,7 +23,7 @@ impl MarkingInterner {
         Some(number)
     }
 
-    /// Assigns the next number to a marking for which [`Self::look_up_number`] returned `None`.
+    /// Assigns the next number to a marking for which [`Self::look_up_and_cache_number`] returned `None`.
     pub(super) fn assign_next_number(&mut self, marking: &Marking) -> u32 {
         let number = self.by_content.len() as u32;
         self.by_content.insert(marking.clone(), number);
@@ -48,13 +48,13 @@ mod tests {
     fn equal_markings_have_one_number_wherever_they_stand() {
         let mut numbers = MarkingInterner::default();
         let green = Marking::new(Tlp::Green);
-        assert_eq!(numbers.look_up_number(&green), None);
+        assert_eq!(numbers.look_up_and_cache_number(&green), None);
         assert_eq!((numbers.assign_next_number(&green), numbers.assign_next_number(&Marking::new(Tlp::Red))), (0, 1));
         // Each marking is a new allocation, which may reuse an earlier address.
         for round in 0..2 * OBJECT_MARKINGS_MAX {
             let (tlp, number) = if round % 2 == 0 { (Tlp::Green, 0) } else { (Tlp::Red, 1) };
-            assert_eq!(numbers.look_up_number(&Marking::new(tlp)), Some(number));
+            assert_eq!(numbers.look_up_and_cache_number(&Marking::new(tlp)), Some(number));
         }
-        assert_eq!(numbers.look_up_number(&green), Some(0));
+        assert_eq!(numbers.look_up_and_cache_number(&green), Some(0));
     }
 }

@@ -120,8 +120,8 @@ impl Patch {
     /// Compares two payloads for the same recipients. `None` if either is malformed, or if a unit has gained a restriction, which
     /// must take effect even at a recipient without the base.
     pub fn between(base: PatchBase, base_payload: &[u8], payload: &[u8]) -> Option<Self> {
-        let old = SplitPayload::new(base_payload)?;
-        let new = SplitPayload::new(payload)?;
+        let old = SplitPayload::parse(base_payload)?;
+        let new = SplitPayload::parse(payload)?;
         if new.has_new_restriction(&old) {
             return None;
         }
@@ -138,7 +138,7 @@ impl Patch {
     /// verified like any other payload.
     pub fn expand(&self, base_payload: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         // A unit is taken out of its slot when it is copied, so that none can be copied twice.
-        let mut base_units: Vec<_> = SplitPayload::new(base_payload)?.units.into_iter().map(Some).collect();
+        let mut base_units: Vec<_> = SplitPayload::parse(base_payload)?.units.into_iter().map(Some).collect();
 
         // The stated length is untrusted, so it does not decide the allocation alone.
         let target_len = usize::try_from(self.target.bytes).ok()?;

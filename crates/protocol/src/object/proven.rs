@@ -69,7 +69,7 @@ impl VerifiedViewCache {
                 let digest = payload.digest();
                 let is_remembered = self.lock().known.contains(&digest);
                 if is_remembered || recorded() == Some(digest) {
-                    self.insert_digest(digest);
+                    self.insert_digest_with_eviction(digest);
                     return Ok(view);
                 }
             }
@@ -106,7 +106,7 @@ impl VerifiedViewCache {
         let mut payload = PayloadHasher::new(payload, share);
         let view = read(&mut payload, share)?;
         let digest = payload.digest();
-        self.insert_digest(digest);
+        self.insert_digest_with_eviction(digest);
         Ok((view, digest))
     }
 
@@ -122,7 +122,7 @@ impl VerifiedViewCache {
             return None;
         }
         let digest = hashed.digest();
-        self.insert_digest(digest);
+        self.insert_digest_with_eviction(digest);
         Some(digest)
     }
 
@@ -130,7 +130,7 @@ impl VerifiedViewCache {
     #[deprecated(since = "0.4.0", note = "the cache holds no decoded view any more")]
     pub fn tick(&self) {}
 
-    fn insert_digest(&self, digest: [u8; 32]) {
+    fn insert_digest_with_eviction(&self, digest: [u8; 32]) {
         let mut digests = self.lock();
         if digests.known.insert(digest) {
             digests.by_age.push_back(digest);
@@ -300,7 +300,7 @@ mod tests {
         for n in 0..=VIEWS_MAX {
             let mut digest = [0; 32];
             digest[..8].copy_from_slice(&n.to_be_bytes());
-            proven.insert_digest(digest);
+            proven.insert_digest_with_eviction(digest);
         }
         assert_eq!(known(&proven), VIEWS_MAX);
         assert!(!proven.lock().known.contains(&[0; 32]));

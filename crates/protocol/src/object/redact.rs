@@ -72,14 +72,14 @@ fn verify_and_redact(
         ProofPart::Explicit(part) => {
             // Already redacted, and each disclosed leaf has its own salt. The callback that supplies salts therefore
             // does nothing. `rest` has the hashes of what was hidden before.
-            let redacted = redact_further(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
+            let redacted = redact_partial_copy(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
             Ok(encode(&redacted))
         }
         ProofPart::Seeded(part) => {
             // Already redacted, in the compact form. Its seeds would also reveal the salts of the leaves that we
             // remove. Expand them to one salt per leaf, redact, and then derive seeds that cover only what remains.
             let leaves = view.locate_seeded_leaves(part, share)?;
-            let mut redacted = redact_seeded(payload, share, &part.rest, &leaves, keep)?;
+            let mut redacted = redact_seeded_copy(payload, share, &part.rest, &leaves, keep)?;
             if seed_tree == SeedTreeUse::Allowed {
                 replace_salts_with_seeds(&mut redacted, &leaves)?;
             }
@@ -105,7 +105,7 @@ fn redact_full_copy(
 }
 
 /// Redacts a copy whose salts come from the seeds in `leaves`. The result has one explicit salt per leaf.
-fn redact_seeded(
+fn redact_seeded_copy(
     payload: &[u8],
     share: &PublishShare,
     hidden: &[NodeHash],
@@ -119,7 +119,7 @@ fn redact_seeded(
         assign_indices_and_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
     };
 
-    redact_further(payload, share, hidden, &mut supply_salts, keep)
+    redact_partial_copy(payload, share, hidden, &mut supply_salts, keep)
 }
 
 /// Gives a unit the next indices and salts. `attributes` counts its withheld attributes too.
@@ -156,7 +156,7 @@ fn replace_salts_with_seeds(payload: &mut ViewPayload, source: &SeededLeaves) ->
 
 /// Redacts an already redacted copy further, merging the removed leaves into its `hidden` subtrees. The result has explicit salts,
 /// which `supply_salts` must add to units that lack them.
-fn redact_further(
+fn redact_partial_copy(
     payload: &[u8],
     share: &PublishShare,
     hidden: &[NodeHash],
@@ -209,7 +209,7 @@ impl Redactor {
 
         let (is_shown, attribute_flags) = compute_keep_flags(&unit, keep);
         if is_shown {
-            self.copy_unit(source, marking, &attribute_flags);
+            self.append_filtered_unit(source, marking, &attribute_flags);
         }
 
         // The hasher reports the unit's own leaf first, and then one leaf per attribute.
@@ -223,7 +223,7 @@ impl Redactor {
     }
 
     /// Adds a unit to the result, with the attributes whose flag is set.
-    fn copy_unit(&mut self, source: &ViewUnit, marking: &Marking, attribute_flags: &[bool]) {
+    fn append_filtered_unit(&mut self, source: &ViewUnit, marking: &Marking, attribute_flags: &[bool]) {
         let marking_number = match self.markings.iter().position(|known| known == marking) {
             Some(number) => number,
             None => {

@@ -68,7 +68,7 @@ impl SeedTree {
         }
 
         let parent = self.derive_seed(NodePosition { level: node.level + 1, index: node.index / 2 })?;
-        let seed = derive(&parent, (node.index % 2) as u8);
+        let seed = hash_seed_with_selector(&parent, (node.index % 2) as u8);
         *self.path.get_mut(level)? = Some((node.index, seed));
         Some(seed)
     }
@@ -76,10 +76,10 @@ impl SeedTree {
 
 /// The hash of a subtree that has only padding, from the seed of its top node.
 pub(crate) fn padding_hash(seed: &NodeSeed) -> NodeHash {
-    NodeHash(derive(seed, PADDING))
+    NodeHash(hash_seed_with_selector(seed, PADDING))
 }
 
 /// The input has 53 bytes. With a longer label it would no longer fit one block of SHA-256.
-fn derive(seed: &NodeSeed, selector: u8) -> [u8; 32] {
+fn hash_seed_with_selector(seed: &NodeSeed, selector: u8) -> [u8; 32] {
     sha256(&[SEED_TREE.as_bytes(), seed, &[selector]])
 }

@@ -39,7 +39,7 @@ impl AttributeSeed {
     }
 
     /// The bytes, for the payload of a full copy only.
-    pub(crate) fn expose(&self) -> &[u8; 32] {
+    pub(crate) fn secret_bytes(&self) -> &[u8; 32] {
         &self.bytes
     }
 }
@@ -64,7 +64,7 @@ impl Salts {
         if seed.is_tree {
             return Self::Tree(SeedTree::new(NodePosition::root(leaves), seed.bytes));
         }
-        let prk = HmacKey::new(ATTRIBUTE_SALT.as_bytes()).mac(&[seed.expose()]);
+        let prk = HmacKey::new(ATTRIBUTE_SALT.as_bytes()).mac(&[seed.secret_bytes()]);
         Self::Flat(Arc::new(HmacKey::new(&prk)))
     }
 

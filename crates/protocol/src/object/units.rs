@@ -139,13 +139,13 @@ impl Units {
             return self.decoded.push(unit);
         }
 
-        let marking = self.numbers.look_up_number(&unit.marking).unwrap_or_else(|| {
+        let marking = self.numbers.look_up_and_cache_number(&unit.marking).unwrap_or_else(|| {
             self.markings.push(unit.marking.clone());
             self.numbers.assign_next_number(&unit.marking)
         });
 
         let mut page = self.pages.pop_if(|page| !page.is_full()).unwrap_or_default();
-        Arc::make_mut(&mut page).push(unit, marking);
+        Arc::make_mut(&mut page).push_and_compress_if_full(unit, marking);
         self.pages.push(page);
     }
 

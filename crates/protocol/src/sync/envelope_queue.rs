@@ -112,7 +112,7 @@ impl EnvelopeQueue {
     /// Processes one input and returns the requests to send.
     pub fn step(&mut self, input: QueueInput) -> Vec<EnvelopeRequest> {
         self.apply(input);
-        self.build_requests()
+        self.dequeue_next_requests()
     }
 
     /// Processes one input of a batch. Call [`Self::due_requests`] afterwards, so that requests are combined.
@@ -120,11 +120,11 @@ impl EnvelopeQueue {
         match input {
             QueueInput::Wanted { envelope, source } => self.enqueue(envelope, source),
             QueueInput::Stored(leaf) => self.remove_envelope(&leaf),
-            QueueInput::Answered(request) => self.finish_request(&request),
+            QueueInput::Answered(request) => self.finish_request_and_reassign_missing(&request),
             QueueInput::PeerUp(peer) => {
                 self.peers.entry(peer).or_default();
             }
-            QueueInput::PeerDown(peer) => self.handle_peer_down(peer),
+            QueueInput::PeerDown(peer) => self.remove_peer_and_reassign_envelopes(peer),
         }
     }
 
@@ -132,7 +132,7 @@ impl EnvelopeQueue {
     pub fn due_requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut requests = Vec::new();
         loop {
-            let round = self.build_requests();
+            let round = self.dequeue_next_requests();
             if round.is_empty() {
                 return requests;
             }
@@ -183,7 +183,7 @@ impl EnvelopeQueue {
         }
     }
 
-    fn finish_request(&mut self, request: &EnvelopeRequest) {
+    fn finish_request_and_reassign_missing(&mut self, request: &EnvelopeRequest) {
         if let Some(peer) = self.peers.get_mut(&request.peer) {
             peer.requests = peer.requests.saturating_sub(1);
         }
@@ -195,7 +195,7 @@ impl EnvelopeQueue {
         }
     }
 
-    fn handle_peer_down(&mut self, hub: HubId) {
+    fn remove_peer_and_reassign_envelopes(&mut self, hub: HubId) {
         self.peers.remove(&hub);
         let states = [EnvelopeFetchState::Asked(hub), EnvelopeFetchState::InLine(hub)];
         let is_assigned = |wanted: &QueuedEnvelope| states.contains(&wanted.state);
@@ -220,7 +220,7 @@ impl EnvelopeQueue {
     }
 
     /// Builds at most one new request for each peer that has capacity.
-    fn build_requests(&mut self) -> Vec<EnvelopeRequest> {
+    fn dequeue_next_requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut requests = Vec::new();
         for (hub, peer) in &mut self.peers {
             if peer.requests < REQUESTS_PER_PEER_MAX && !peer.queued.is_empty() {

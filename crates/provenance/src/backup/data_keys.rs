@@ -45,7 +45,7 @@ pub(super) fn update_shared_copy(directory: &Path, backup: &str, keys: &Path) ->
 fn choose_shared_copy_name(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
     let existing = list_copies(directory)?;
     for (name, copy) in existing.iter().rev() {
-        if supersedes(keys, copy, read_if_intact)? {
+        if do_segments_supersede(keys, copy, read_if_intact)? {
             return Ok(name.clone());
         }
     }
@@ -128,7 +128,7 @@ pub(super) fn replace_faulty_segments(live: &Path, staged: &Path, faulty: &[Path
 
 /// Whether the data keys in `live` make those in `staged` unnecessary.
 pub(super) fn live_keys_supersede_staged(live: &Path, staged: &Path) -> Result<bool> {
-    Ok(live.join(crate::erasure::KEK).is_file() && supersedes(live, staged, read_if_present)?)
+    Ok(live.join(crate::erasure::KEK).is_file() && do_segments_supersede(live, staged, read_if_present)?)
 }
 
 /// Copies the key-encryption key and the segments of `erase/`.
@@ -142,7 +142,7 @@ pub(super) fn copy_kek_and_segments(from: &Path, to: &Path) -> Result<()> {
     if kek.is_file() { copy_synced(&kek, &to.join(crate::erasure::KEK)) } else { Ok(()) }
 }
 
-fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<Option<Vec<u8>>>) -> Result<bool> {
+fn do_segments_supersede(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<Option<Vec<u8>>>) -> Result<bool> {
     let mut compared = false;
     let mut damaged = false;
     for (number, path) in segments::list(older)? {
@@ -150,7 +150,7 @@ fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<O
             damaged = true;
             continue;
         };
-        if !segments::supersedes(&read_if_present(&segments::path(newer, number))?.unwrap_or_default(), &old) {
+        if !segments::can_replace_without_key_loss(&read_if_present(&segments::path(newer, number))?.unwrap_or_default(), &old) {
             return Ok(false);
         }
         compared = true;

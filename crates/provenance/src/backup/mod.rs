@@ -99,7 +99,7 @@ impl Store {
     /// Adds a snapshot of the database and its data keys to the backup `name`, and returns the backup's layout.
     fn back_up_database_and_keys(&self, writer: &mut BackupWriter<'_>, name: &str) -> Result<u16> {
         self.remove_snapshot()?;
-        let (layout, written) = match self.db.databases() {
+        let (layout, written) = match self.db.postgres_databases() {
             None => (LAYOUT, self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot))),
             Some(databases) => (LAYOUT_OF_ROWS, self.export_postgres(databases, writer)),
         };
@@ -140,7 +140,7 @@ impl Store {
     }
 
     /// Deletes the snapshot of an interrupted backup, because its copies of the data keys would survive later erasures.
-    pub(crate) fn remove_interrupted_backup(&self) {
+    pub(crate) fn remove_leftover_backup_snapshot(&self) {
         if let Err(error) = self.remove_snapshot() {
             tracing::warn!(%error, "cannot remove the snapshot of an interrupted backup");
         }

@@ -78,7 +78,7 @@ pub(super) fn import_and_delete_staged_files(staging: &Path, files: &[BackedUpFi
         let cf = Cf::ALL.iter().find(|cf| cf.name() == family).ok_or_else(damaged)?;
         let path = staging.join(&file.name);
         let content = fs::read(&path).map_err(StoreError::from_io(&path))?;
-        db.import_rows(*cf, &decode(&content).ok_or_else(damaged)?)?;
+        db.import_rows(*cf, &decode_rows(&content).ok_or_else(damaged)?)?;
         fs::remove_file(&path).map_err(StoreError::from_io(&path))?;
     }
 
@@ -86,7 +86,7 @@ pub(super) fn import_and_delete_staged_files(staging: &Path, files: &[BackedUpFi
     remove_folder(&staging.join(FOLDER))
 }
 
-fn decode(mut content: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+fn decode_rows(mut content: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
     fn take_field<'a>(content: &mut &'a [u8]) -> Option<&'a [u8]> {
         let (length, rest) = content.split_first_chunk()?;
         let (part, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;

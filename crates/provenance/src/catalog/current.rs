@@ -66,7 +66,7 @@ impl Catalog {
     pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<CurrentVersion>> {
         let rows =
             self.db.scan_prefixes(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
-        let mut records = self.decode_records(rows.iter().flatten())?.into_iter();
+        let mut records = self.decode_records_with_fork_status(rows.iter().flatten())?.into_iter();
         let current = |(uuid, rows): (&ObjectUuid, &Vec<Row>)| {
             let among_these = CurrentVersion::from_records(records.by_ref().take(rows.len()));
             if rows.len() < VERSIONS_AT_ONCE { Ok(among_these) } else { self.current(uuid) }
@@ -82,7 +82,7 @@ impl Catalog {
         limit: usize,
     ) -> Result<Vec<(ObjectUuid, CurrentVersion)>> {
         let rows = self.db.read_ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
-        let mut records = self.decode_records(rows.iter().flatten())?.into_iter().peekable();
+        let mut records = self.decode_records_with_fork_status(rows.iter().flatten())?.into_iter().peekable();
         let is_truncated = records.len() == limit;
 
         let mut found = Vec::new();
@@ -97,7 +97,7 @@ impl Catalog {
         Ok(found)
     }
 
-    fn decode_records<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
+    fn decode_records_with_fork_status<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
         self.apply_fork_statuses(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
     }
 

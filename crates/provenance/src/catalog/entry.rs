@@ -86,7 +86,7 @@ impl CatalogEntry {
             self.unit_terms.pairs.push((term.first, self.unit_terms.units - 1));
         }
         if self.terms.len() >= 2 * TERMS_MAX {
-            self.normalise_terms();
+            self.deduplicate_and_cap_terms();
         }
     }
 
@@ -98,7 +98,7 @@ impl CatalogEntry {
         }
     }
 
-    fn normalise_terms(&mut self) {
+    fn deduplicate_and_cap_terms(&mut self) {
         self.terms.sort_unstable();
         self.terms.dedup();
         if self.terms.len() > TERMS_MAX {
@@ -129,8 +129,8 @@ impl CatalogEntry {
     }
 
     /// The entry without its details, and the summary.
-    fn into_parts(mut self, object: &ObjectRef) -> (StoredEntry, ByteVec) {
-        self.normalise_terms();
+    fn into_stored_entry_and_summary(mut self, object: &ObjectRef) -> (StoredEntry, ByteVec) {
+        self.deduplicate_and_cap_terms();
         let unit_terms = self.take_unit_terms();
         let modified = Term::modified_since(self.modified.max(object.version.0)).first;
         self.terms.insert(self.terms.partition_point(|term| *term < modified), modified);
@@ -217,7 +217,7 @@ impl StoredEntry {
     }
 
     pub(super) fn is_in_term_table(&self) -> bool {
-        is_in_table(&self.terms)
+        has_term_table_marker(&self.terms)
     }
 
     pub(crate) fn has_lost_details(&self) -> bool {
@@ -231,7 +231,7 @@ impl StoredEntry {
     }
 
     /// Adds the terms of the units to the term table. If that is full, returns an entry with all terms, to store in place of this one.
-    fn put_unit_terms(&self, batch: &mut Batch<'_>, key: &Key) -> Result<Option<Self>> {
+    fn store_or_inline_unit_terms(&self, batch: &mut Batch<'_>, key: &Key) -> Result<Option<Self>> {
         let Some(unit_terms) = &self.unit_terms else { return Ok(None) };
         if term_table::try_insert_version(batch, key, unit_terms)? {
             return Ok(None);
@@ -262,7 +262,7 @@ pub(crate) fn put_and_index_entries(batch: &mut Batch<'_>, entries: &[(&Key, &St
     let mut single_postings = Vec::new();
     for chunk in entries.chunks(runs::OBJECTS_MAX) {
         let runs = PostingRuns::new(chunk.iter().map(|(key, entry)| (*key, decode_terms(entry.common_terms()))));
-        runs.put(batch);
+        runs.put_index_rows(batch);
         for (key, entry) in chunk {
             put_new_entry(batch, key, entry, &runs, &mut single_postings)?;
         }
@@ -284,7 +284,7 @@ fn put_new_entry<'k>(
     runs: &PostingRuns,
     single_postings: &mut Vec<(u64, &'k Key)>,
 ) -> Result<()> {
-    let replacement = entry.put_unit_terms(batch, key)?;
+    let replacement = entry.store_or_inline_unit_terms(batch, key)?;
     let entry = replacement.as_ref().unwrap_or(entry);
 
     // The entry records the id of its runs, so that an erasure can find them.
@@ -294,7 +294,7 @@ fn put_new_entry<'k>(
     // An entry that was queued across an upgrade lacks the terms that the upgrade added to stored entries.
     let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
     let marker = if is_outdated { encode_terms(&[UNINDEXED]) } else { Vec::new() };
-    let (encoded_terms, _) = split_terms(&entry.terms);
+    let (encoded_terms, _) = split_terms_and_run_id(&entry.terms);
     entry.put_rows(batch, key, &[marker.as_slice(), encoded_terms.as_flattened(), run_id].concat());
 
     let terms = decode_terms(&marker).chain(decode_terms(&entry.terms));
@@ -320,7 +320,7 @@ fn delete_postings(batch: &mut Batch<'_>, key: &Key, retained_terms: &[u8]) -> R
     let db = batch.db();
     let terms_key = row_key(TERMS_ROW, key);
     let row = db.get(Cf::Summary, &terms_key)?.unwrap_or_default();
-    if let (_, Some(id)) = split_terms(&row)
+    if let (_, Some(id)) = split_terms_and_run_id(&row)
         && !batch.deleted_entries.contains(terms_key.as_ref())
     {
         runs::remove_version_from_runs(batch, key, id, decode_terms(&row))?;
@@ -359,7 +359,7 @@ fn remove_shared_terms(batch: &Batch<'_>, terms_key: &[u8], terms: &mut Vec<u64>
 }
 
 fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
-    let (others, _) = split_terms(row);
+    let (others, _) = split_terms_and_run_id(row);
     terms.retain(|term| others.binary_search(&term.to_be_bytes()).is_err());
 }
 
@@ -376,22 +376,22 @@ fn encode_terms(terms: &[u64]) -> Vec<u8> {
 }
 
 fn decode_terms(row: &[u8]) -> impl Iterator<Item = u64> {
-    split_terms(row).0.iter().map(|term| u64::from_be_bytes(*term))
+    split_terms_and_run_id(row).0.iter().map(|term| u64::from_be_bytes(*term))
 }
 
-fn split_terms(row: &[u8]) -> (&[[u8; TERM_BYTES]], Option<&RunId>) {
+fn split_terms_and_run_id(row: &[u8]) -> (&[[u8; TERM_BYTES]], Option<&RunId>) {
     match row.split_last_chunk() {
         Some((terms, id)) if !row.len().is_multiple_of(TERM_BYTES) => (terms.as_chunks().0, Some(id)),
         _ => (row.as_chunks().0, None),
     }
 }
 
-fn is_in_table(row: &[u8]) -> bool {
+fn has_term_table_marker(row: &[u8]) -> bool {
     decode_terms(row).next() == Some(IN_TABLE)
 }
 
 fn has_term(row: &[u8], term: Term) -> bool {
-    let (terms, _) = split_terms(row);
+    let (terms, _) = split_terms_and_run_id(row);
     let first = terms.get(terms.partition_point(|held| u64::from_be_bytes(*held) < term.first));
     first.is_some_and(|held| term.contains(u64::from_be_bytes(*held)))
 }
@@ -423,7 +423,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         let object = reception(record(1, 1), Some(entry(&store, &["value"]))).object.unwrap();
-        let mut queued = store.objects.encrypt_objects(vec![object]).unwrap().remove(0);
+        let mut queued = store.objects.encrypt_objects_and_persist_keys(vec![object]).unwrap().remove(0);
         queued.entry.as_mut().unwrap().revision = None;
         let mut batch = store.db.new_batch();
         let object = queued.record.object;

@@ -183,10 +183,10 @@ impl Catalog {
     fn read_extract_pages(&self, kind: u8, since: UnixSeconds) -> impl Iterator<Item = Result<ExtractPage>> {
         let start = Key::from_bytes(&[kind]).append_number(since.0);
         let mut rows = self.db.scan(Cf::Extract, &[kind], Some(start.as_ref())).peekable();
-        std::iter::from_fn(move || rows.peek().is_some().then(|| self.next_extract_page(&mut rows)))
+        std::iter::from_fn(move || rows.peek().is_some().then(|| self.decrypt_next_extract_page(&mut rows)))
     }
 
-    fn next_extract_page(&self, rows: &mut Peekable<Rows<'_>>) -> Result<ExtractPage> {
+    fn decrypt_next_extract_page(&self, rows: &mut Peekable<Rows<'_>>) -> Result<ExtractPage> {
         let mut page = Vec::new();
         let mut bytes = 0;
         while let Some(row) = rows.next_if(|_| page.len() < PAGE_ROWS && bytes < PAGE_BYTES) {

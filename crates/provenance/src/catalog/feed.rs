@@ -115,7 +115,7 @@ impl StoredChange {
     }
 
     /// Whether this entry added a copy that `record` has replaced. No entry is older than the copy that it added.
-    fn is_of_earlier_copy(&self, record: &ObjectRecord) -> bool {
+    fn is_superseded_by(&self, record: &ObjectRecord) -> bool {
         matches!(self.kind(), Ok(ChangeKind::Stored)) && self.time() < record.stored.0
     }
 
@@ -171,7 +171,7 @@ impl Catalog {
     pub fn removals(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
         let mut entries = scan_entries_from(&self.db, after.0.saturating_add(1));
         let mut page = entries.by_ref().take(limit).collect::<Result<Vec<_>>>()?;
-        self.count_catalog_rows(page.len());
+        self.add_to_rows_read(page.len());
         let more = page.len() == limit && entries.next().transpose()?.is_some();
         let next = page.last().map_or(after, |last| Cursor(last.number));
         page.retain(|entry| !matches!(entry.kind(), Ok(ChangeKind::Stored)));
@@ -200,7 +200,7 @@ impl Catalog {
             let chunk = entries.by_ref().take(RECORDS_AT_ONCE.min(limit - items.len())).collect::<Result<Vec<_>>>()?;
             let Some(last) = chunk.last() else { break };
             next = continue_at(last.number);
-            self.count_catalog_rows(chunk.len());
+            self.add_to_rows_read(chunk.len());
             items.append(&mut self.load_changes(&chunk)?);
         }
 
@@ -216,7 +216,7 @@ impl Catalog {
         let records = self.apply_fork_statuses(records.collect::<Result<_>>()?)?;
 
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
-        let pairs = present.zip(records).filter(|(entry, record)| !entry.is_of_earlier_copy(record));
+        let pairs = present.zip(records).filter(|(entry, record)| !entry.is_superseded_by(record));
         pairs.map(|(entry, record)| Ok(Change { cursor: Cursor(entry.number), kind: entry.kind()?, record })).collect()
     }
 

@@ -90,7 +90,7 @@ impl PostingGroup {
                 group.collected.extend(uuids);
                 if let Some(rest) = rest {
                     has_range |= term.first < term.last;
-                    group.add_remaining_rows(*term, rest);
+                    group.register_unread_range(*term, rest);
                 }
             }
         }
@@ -101,7 +101,7 @@ impl PostingGroup {
     }
 
     /// Registers the rows of a term that the first read did not reach.
-    fn add_remaining_rows(&mut self, term: Term, (from, end): KeyRange) {
+    fn register_unread_range(&mut self, term: Term, (from, end): KeyRange) {
         // The postings of a range of terms are not in UUID order, so all must be read before any is used.
         if term.first < term.last {
             self.unread.push((from, end));
@@ -309,7 +309,7 @@ impl Catalog {
             found.push(Term { first: u64::from_be_bytes(*term), last: u64::from_be_bytes(*term) });
             keys.0 = range_end(term);
         }
-        self.count_catalog_rows(found.len() + 1);
+        self.add_to_rows_read(found.len() + 1);
         Ok(found)
     }
 
@@ -330,7 +330,7 @@ impl Catalog {
         self.catalog_rows.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count_catalog_rows(&self, rows: usize) {
+    pub(super) fn add_to_rows_read(&self, rows: usize) {
         self.catalog_rows.fetch_add(rows as u64, Ordering::Relaxed);
     }
 
@@ -346,7 +346,7 @@ impl Catalog {
     fn read_posting_ranges(&self, cf: Cf, ranges: Vec<KeyRange>, limit: usize) -> Result<Vec<Postings>> {
         let mut found = Vec::with_capacity(ranges.len());
         for (rows, (_, end)) in self.db.read_ranges(cf, &ranges, limit)?.into_iter().zip(ranges) {
-            self.count_catalog_rows(rows.len() + 1);
+            self.add_to_rows_read(rows.len() + 1);
             let mut uuids = Vec::new();
             for (key, run) in &rows {
                 let listed = if run.is_empty() { key.get(8..24) } else { Some(&**run) };

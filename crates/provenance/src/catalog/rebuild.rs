@@ -64,7 +64,7 @@ fn index_record(db: &Db, batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord
 fn delete_orphaned_time_rows(db: &Db, batch: &mut Batch<'_>) -> Result<()> {
     for row in db.scan(Cf::ObjectByTime, &[], None) {
         let (key, _) = row?;
-        if !db.contains(Cf::Object, object_key(&key))? {
+        if !db.contains(Cf::Object, strip_time_prefix(&key))? {
             batch.delete(Cf::ObjectByTime, key);
         }
     }
@@ -87,7 +87,7 @@ pub(crate) fn resume_feed_rebuild(db: &Db) -> Result<()> {
     let resume_at = [last_key.as_slice(), &[0]].concat();
     for row in db.scan(Cf::ObjectByTime, &[], Some(&resume_at)) {
         let (time_key, _) = row?;
-        append_state_to_feed(db, &mut batch, &Key::from_bytes(object_key(&time_key)))?;
+        append_state_to_feed(db, &mut batch, &Key::from_bytes(strip_time_prefix(&time_key)))?;
 
         progress.count_row_and_log_periodically();
         if batch.size_in_bytes() >= BATCH_BYTES {
@@ -111,6 +111,6 @@ fn append_state_to_feed(db: &Db, batch: &mut Batch<'_>, key: &Key) -> Result<()>
     Ok(())
 }
 
-fn object_key(time_key: &[u8]) -> &[u8] {
+fn strip_time_prefix(time_key: &[u8]) -> &[u8] {
     time_key.get(size_of::<u64>()..).unwrap_or_default()
 }

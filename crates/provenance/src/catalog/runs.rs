@@ -46,7 +46,7 @@ impl PostingRuns {
         self.uuids.contains_key(&term)
     }
 
-    pub(super) fn put(&self, batch: &mut Batch<'_>) {
+    pub(super) fn put_index_rows(&self, batch: &mut Batch<'_>) {
         self.uuids.iter().for_each(|(term, uuids)| batch.put(Cf::Index, run_key(*term, &self.id), uuids));
     }
 }

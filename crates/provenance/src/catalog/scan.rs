@@ -116,7 +116,7 @@ impl Catalog {
             && query.uuids.contains(&record.object.uuid)
             && query.stored.contains(&record.stored.0)
             && query.versions.contains(&record.object.version.0)
-            && self.is_modified_since(record, query.modified_since)?)
+            && self.may_be_modified_since(record, query.modified_since)?)
     }
 }
 
@@ -136,15 +136,15 @@ impl CatalogScan<'_> {
         while self.ready.is_empty()
             && let Some(from) = self.next.take()
         {
-            self.read_batch(from)?;
+            self.buffer_next_matches(from)?;
         }
         Ok(self.ready.pop_front())
     }
 
-    fn read_batch(&mut self, from: ObjectUuid) -> Result<()> {
-        let (candidates, next) = self.next_candidates(from)?;
+    fn buffer_next_matches(&mut self, from: ObjectUuid) -> Result<()> {
+        let (candidates, next) = self.read_next_candidates(from)?;
         let count = candidates.len();
-        self.catalog.count_catalog_rows(count);
+        self.catalog.add_to_rows_read(count);
         let records = self.select_matches(candidates)?;
 
         // The more candidates were rejected, the more of the index is worth reading.
@@ -174,7 +174,7 @@ impl CatalogScan<'_> {
     }
 
     /// The next batch of objects that are in all fully read posting groups, and the UUID at which to continue.
-    fn next_candidates(&mut self, from: ObjectUuid) -> Result<(Vec<CurrentVersion>, Option<ObjectUuid>)> {
+    fn read_next_candidates(&mut self, from: ObjectUuid) -> Result<(Vec<CurrentVersion>, Option<ObjectUuid>)> {
         if self.groups.iter().all(PostingGroup::has_unread_postings) {
             let found = self.catalog.read_current_in_range(&from, self.query.uuids.end(), self.batch_size)?;
             let next = found.last().and_then(|(last, _)| self.next_uuid(last));

@@ -128,7 +128,7 @@ impl TimeScan<'_> {
     /// Up to `limit` more objects; `None` at the end. A batch may be empty, which lets the caller cancel a long scan.
     pub fn next_batch(&mut self, limit: usize) -> Result<Option<Vec<ObjectRecord>>> {
         self.switch_to_sorting_if_cheaper()?;
-        let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };
+        let Some(positions) = self.take_next_candidate_positions(limit.max(1))? else { return Ok(None) };
 
         let catalog = self.catalog;
         let records = self.load_matches_ignoring_terms(&positions)?;
@@ -203,7 +203,7 @@ impl TimeScan<'_> {
     /// objects that may match, which the caller still has to load and test.
     ///
     /// `None` is the end of the scan. An empty list only means that this call found nothing.
-    fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
+    fn take_next_candidate_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
         let ScanPlan::Sorted(sorted) = &mut self.plan else { return self.walk_time_index(limit).map(Some) };
 
         // The candidates were few enough to be sorted in memory, so take the next ones from that list.
@@ -226,7 +226,7 @@ impl TimeScan<'_> {
         }
 
         // Track the cost of the walk, which decides when sorting the candidates becomes cheaper.
-        self.catalog.count_catalog_rows(keys_read);
+        self.catalog.add_to_rows_read(keys_read);
         self.keys_walked += keys_read;
         Ok(positions)
     }
@@ -253,7 +253,7 @@ impl TimeScan<'_> {
 
     fn read_current_versions(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<CurrentVersion>> {
         let uuids = Vec::from_iter(uuids);
-        self.catalog.count_catalog_rows(uuids.len());
+        self.catalog.add_to_rows_read(uuids.len());
         self.catalog.currents(&uuids)
     }
 }

@@ -80,7 +80,7 @@ impl Manifest {
     }
 
     /// The runs, cut at the borders of chunks, each with the location of its first unit.
-    pub(super) fn unit_ranges(&self) -> Vec<(Location, UnitRange)> {
+    pub(super) fn split_runs_by_chunk(&self) -> Vec<(Location, UnitRange)> {
         let mut ranges = Vec::with_capacity(self.runs.len());
         let mut position = 0;
 
@@ -105,6 +105,6 @@ impl Manifest {
     }
 
     pub(super) fn layout(&self) -> ChunkLayout {
-        ChunkLayout(self.unit_ranges())
+        ChunkLayout(self.split_runs_by_chunk())
     }
 }

@@ -137,7 +137,7 @@ impl Plan {
 fn read_and_hash_units(view: &ChunkedView) -> Result<(Vec<StoredUnit>, Vec<[u8; 32]>)> {
     let mut units = Vec::new();
     let mut digests = Vec::new();
-    for unit in view.read_units(view.manifest.unit_ranges()) {
+    for unit in view.read_units(view.manifest.split_runs_by_chunk()) {
         let (unit, bytes) = unit?;
         units.push(unit);
         digests.push(sha256(&[&bytes]));

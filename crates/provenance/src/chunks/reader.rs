@@ -38,7 +38,7 @@ pub struct ChunkedView {
 }
 
 impl ChunkedView {
-    pub(crate) fn read(db: &Arc<Db>, id: ChunkedId, cipher: PieceCipher) -> Result<Self> {
+    pub(crate) fn load_from_manifest(db: &Arc<Db>, id: ChunkedId, cipher: PieceCipher) -> Result<Self> {
         let sealed = db.get(Cf::Chunk, id.unshared_row_key(0))?.ok_or(StoreError::PayloadLost)?;
         let manifest_bytes = sealed.len();
         let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(payload_lost_error)?;
@@ -73,7 +73,7 @@ impl ChunkedView {
         let proof = if self.manifest.is_full { Some(self.report_if_failed(self.read_proof())?) } else { None };
         Ok(VerifiedView::from_authenticated(
             self.decode_share()?,
-            self.decode_units(self.manifest.unit_ranges())?,
+            self.decode_units(self.manifest.split_runs_by_chunk())?,
             proof.as_ref(),
         ))
     }
@@ -81,7 +81,7 @@ impl ChunkedView {
     /// The container and this version's units in `chunks`, with the position of each in the whole view. Unknown ids are ignored.
     pub fn open_chunks(&self, chunks: &[ChunkId]) -> Result<(VerifiedView, Vec<usize>)> {
         let chunks = BTreeSet::from_iter(chunks.iter().copied());
-        let mut ranges = self.manifest.unit_ranges();
+        let mut ranges = self.manifest.split_runs_by_chunk();
         ranges.retain(|(_, range)| range.is_container || chunks.contains(&range.chunk));
         let positions = ranges.iter().flat_map(|(_, range)| range.positions.clone()).collect();
         Ok((VerifiedView::from_authenticated(self.decode_share()?, self.decode_units(ranges)?, None), positions))
@@ -94,7 +94,7 @@ impl ChunkedView {
 
     /// The payload, byte for byte as it was written.
     pub(crate) fn payload_reader(&self) -> Result<Box<dyn Read + Send + Sync>> {
-        let units = self.read_units(self.manifest.unit_ranges());
+        let units = self.read_units(self.manifest.split_runs_by_chunk());
         Ok(Box::new(join(self.read_proof()?, units.map(|unit| unit.map(|(_, bytes)| bytes).map_err(io::Error::other)))))
     }
 
@@ -173,13 +173,13 @@ impl UnitReader {
         let keys = Vec::from_iter(batch.iter().map(|(_, chunk)| self.id.chunk_key(chunk.0)));
         for ((location, chunk), row) in batch.into_iter().zip(self.db.get_many(Cf::Chunk, &keys)?) {
             let records =
-                self.manifest.segment(location)?.authenticate_chunk(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
+                self.manifest.segment(location)?.decrypt_chunk_to_records(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
             self.loaded.insert(chunk, records);
         }
         Ok(())
     }
 
-    fn decrypt_range(&mut self, first: Location, range: &UnitRange) -> Result<()> {
+    fn decrypt_and_buffer_range(&mut self, first: Location, range: &UnitRange) -> Result<()> {
         if !self.loaded.contains_key(&range.chunk) {
             self.load_batch()?;
         }
@@ -209,7 +209,7 @@ impl Iterator for UnitReader {
     fn next(&mut self) -> Option<Self::Item> {
         while self.ready.is_empty() {
             let (number, (first, range)) = self.ranges.next()?;
-            if let Err(error) = self.decrypt_range(first, &range) {
+            if let Err(error) = self.decrypt_and_buffer_range(first, &range) {
                 return Some(Err(error));
             }
             if self.last_use.get(&range.chunk) == Some(&number) {

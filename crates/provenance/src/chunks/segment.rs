@@ -65,7 +65,7 @@ impl UnitRecord {
         }
     }
 
-    /// Decrypts and decompresses a record of [`Segment::authenticate_chunk`].
+    /// Decrypts and decompresses a record of [`Segment::decrypt_chunk_to_records`].
     pub(super) fn decrypt_and_decompress(&self, key: &UnitKey, templates: &TemplateTable) -> Result<Vec<u8>> {
         let mut block = self.bytes.clone();
         apply_key_stream(key, &mut block).map_err(payload_lost_error)?;
@@ -118,7 +118,7 @@ impl Segment {
 
     /// Authenticates a chunk and removes its outer layer of encryption. Its units stay encrypted under their own
     /// keys.
-    pub(super) fn authenticate_chunk(&self, chunk: u64, mut sealed: Vec<u8>) -> Result<Vec<UnitRecord>> {
+    pub(super) fn decrypt_chunk_to_records(&self, chunk: u64, mut sealed: Vec<u8>) -> Result<Vec<UnitRecord>> {
         let plain = self
             .cipher()?
             .open_in_place(self.nonce(chunk), associated_data(), &mut sealed)

@@ -149,7 +149,7 @@ fn reveals(store: &Store, version: u64, text: &str) -> bool {
         for leaf in 0..segment.unit_count() {
             let (chunk, leaves) = segment.chunk_at(leaf);
             let Some(row) = store.db.get(Cf::Chunk, view.id.chunk_key(chunk)).unwrap() else { continue };
-            let record = segment.authenticate_chunk(chunk, row).unwrap().remove(leaf - leaves.start);
+            let record = segment.decrypt_chunk_to_records(chunk, row).unwrap().remove(leaf - leaves.start);
             match segment.unit_keys.derive_keys(leaf..leaf + 1) {
                 Some(keys) => plain.extend(record.decrypt_and_decompress(&keys[0], &view.manifest.templates).unwrap()),
                 None => plain.extend(record.bytes),

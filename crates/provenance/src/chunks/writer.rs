@@ -115,7 +115,7 @@ impl ViewSurvey {
         let usage = list_chunk_usage(&manifest);
         let reference = PiecesRef::for_chunks(db, uuid, self.len)?;
         let id = ChunkedId { uuid, id: reference.id };
-        if !db.register_chunk_usage(id, &usage, plan.base)? {
+        if !db.try_register_chunk_usage(id, &usage, plan.base)? {
             // The base was deleted meanwhile, so start again without it.
             return self.store_in_chunks(db, uuid, None, cipher, stored);
         }
@@ -186,7 +186,7 @@ impl ViewSurvey {
         let outcome = split(stored, |bytes| {
             let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
             match new_units.get(position) {
-                Some(Some(unit)) => writer.write_unit(batch, *unit, summary.shape, bytes).map_err(io::Error::other),
+                Some(Some(unit)) => writer.add_unit_and_flush_chunk(batch, *unit, summary.shape, bytes).map_err(io::Error::other),
                 // A shared unit is already stored.
                 _ => Ok(()),
             }
@@ -223,7 +223,7 @@ fn summarise_and_update_template(bytes: &[u8], shape: u64, templates: &mut Templ
 
 /// Lists the rows that a version needs: its manifest, the pieces of its proof, and the chunks of its units.
 fn list_chunk_usage(manifest: &Manifest) -> ChunkUsage {
-    let chunks = manifest.unit_ranges().iter().map(|(_, range)| range.chunk.0).collect();
+    let chunks = manifest.split_runs_by_chunk().iter().map(|(_, range)| range.chunk.0).collect();
     ChunkUsage::new(1 + manifest.proof_piece_count(), chunks)
 }
 
@@ -239,7 +239,7 @@ struct UnitWriter<'a> {
 
 impl UnitWriter<'_> {
     /// Compresses a unit into its chunk. Encrypts and writes the chunk once it is complete.
-    fn write_unit(&mut self, batch: &mut Batch<'_>, unit: NewUnit, shape: Option<u64>, bytes: &[u8]) -> Result<()> {
+    fn add_unit_and_flush_chunk(&mut self, batch: &mut Batch<'_>, unit: NewUnit, shape: Option<u64>, bytes: &[u8]) -> Result<()> {
         let NewUnit { location, element_units } = unit;
         let template = shape.and_then(|shape| self.intern_template(shape));
         let segment = self.manifest.segment(location)?;

@@ -189,7 +189,7 @@ impl<'a> Batch<'a> {
         db.problems.record_write_result(&outcome);
         outcome?;
 
-        db.counters.count_write(rows, bytes);
+        db.counters.record_write(rows, bytes);
         if last_change.is_some() {
             db.notify_change();
         }

@@ -78,7 +78,7 @@ impl ChunkUsage {
 
 impl Db {
     /// Protects the chunks of a new payload from deletion. Returns `false` if `base`, whose chunks it shares, was deleted meanwhile.
-    pub(crate) fn register_chunk_usage(
+    pub(crate) fn try_register_chunk_usage(
         &self,
         payload: ChunkedId,
         usage: &ChunkUsage,
@@ -101,7 +101,7 @@ impl Db {
             by_object.entry(payload.uuid).or_default().insert(payload.id);
         }
         for (uuid, ids) in &by_object {
-            let rows = self.delete_object_chunks(uuid, ids)?;
+            let rows = self.delete_payloads_and_unused_chunks(uuid, ids)?;
             if rows >= COMPACTED_ROWS_MIN && by_object.len() <= COMPACTED_OBJECTS_MAX {
                 self.compact(Cf::Chunk, key_prefix(CONTENT, uuid).as_ref());
             }
@@ -110,7 +110,7 @@ impl Db {
     }
 
     /// Returns the number of deleted rows.
-    fn delete_object_chunks(&self, uuid: &ObjectUuid, ids: &BTreeSet<PiecesId>) -> Result<usize> {
+    fn delete_payloads_and_unused_chunks(&self, uuid: &ObjectUuid, ids: &BTreeSet<PiecesId>) -> Result<usize> {
         let _usage = self.chunk_usage.lock().unwrap_or_else(PoisonError::into_inner);
         let mut keys = Vec::new();
         let mut released = BTreeSet::new();

@@ -22,12 +22,12 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn count_write(&self, rows: usize, bytes: usize) {
+    pub(super) fn record_write(&self, rows: usize, bytes: usize) {
         self.rows_written.fetch_add(rows as u64, Ordering::Relaxed);
         self.bytes_written.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn count_reads(&self, reads: usize) {
+    pub(super) fn record_reads(&self, reads: usize) {
         self.reads.fetch_add(reads as u64, Ordering::Relaxed);
     }
 

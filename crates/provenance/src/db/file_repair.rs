@@ -49,7 +49,7 @@ const COPY_BYTES: usize = 4 << 20;
 ///
 /// A sound database is read once and not changed.
 pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
-    let mut outcome = correct_bytes(path, options)?;
+    let mut outcome = repair_files_in_place(path, options)?;
 
     let fails_to_open = match Db::open(path, options) {
         Ok(_) => false,
@@ -70,7 +70,7 @@ pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<Fil
 ///
 /// The files are changed in place. One correction can reveal more damage, so this repeats until a round corrects
 /// nothing.
-fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
+fn repair_files_in_place(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
     let mut outcome = FileRepairOutcome::default();
     let mut manifest_rebuilt = false;
     for _ in 0..ROUNDS_MAX {

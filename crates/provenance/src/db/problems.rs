@@ -46,7 +46,7 @@ impl StorageProblemTracker {
         state.writing.clone().or_else(|| state.damage.clone())
     }
 
-    pub(super) fn record_read_error(&self, fault: &StoreError) {
+    pub(super) fn record_if_damaged(&self, fault: &StoreError) {
         if let StoreError::Damaged { detail } = fault {
             let damage = StorageProblem::Damaged { detail: detail.clone() };
             self.update_state(|state| {

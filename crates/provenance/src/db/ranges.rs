@@ -31,7 +31,7 @@ impl Iterator for Rows<'_> {
 impl Db {
     /// The first `limit` rows of each range, with shared iterators or in one round trip. For short rows.
     pub(crate) fn read_ranges(&self, cf: Cf, ranges: &[KeyRange], limit: usize) -> Result<Vec<Vec<Row>>> {
-        self.counters.count_reads(ranges.len());
+        self.counters.record_reads(ranges.len());
         let rocks = match &self.backend {
             _ if ranges.is_empty() => return Ok(Vec::new()),
             Backend::Embedded(rocks) => rocks,
@@ -63,7 +63,7 @@ impl Db {
 
     /// Rows whose key starts with `prefix`, from `from` (inclusive, itself with the prefix) on, in key order.
     pub(crate) fn scan(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> Rows<'_> {
-        self.counters.count_reads(1);
+        self.counters.record_reads(1);
         match &self.backend {
             Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan(cf, prefix, from)),
             Backend::Postgres(databases) => {
@@ -74,7 +74,7 @@ impl Db {
 
     /// Rows whose key starts with `prefix`, from `from` (inclusive) or the last one down.
     pub(crate) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> Rows<'_> {
-        self.counters.count_reads(1);
+        self.counters.record_reads(1);
         match &self.backend {
             Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan_back(cf, prefix, from)),
             Backend::Postgres(databases) => {

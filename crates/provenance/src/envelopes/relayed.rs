@@ -56,7 +56,7 @@ impl Envelopes {
     pub(crate) fn put_relayed(&self, batch: &mut Batch<'_>, envelopes: Vec<RelayedEnvelope>) -> Result<()> {
         let digests: Vec<HeaderDigest> = envelopes.iter().map(|envelope| envelope.digest).collect();
         let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
-        batch.prefetch_piece_refs(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
+        batch.cache_keys_without_pieces(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
 
         let mut derived = DerivedExpiry::default();
         for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
@@ -164,7 +164,7 @@ impl Envelopes {
         limit: usize,
     ) -> Result<usize> {
         let mut dropped = 0;
-        for row in self.expiry_rows().take(limit) {
+        for row in self.scan_stored_envelope_expiries().take(limit) {
             let (key, len) = row?;
             let (expires, digest) = parse_expiry_key(&key)?;
             if expires > now && surplus == 0 {
@@ -227,11 +227,11 @@ impl Envelopes {
     }
 
     fn sum_relayed_bytes(&self) -> Result<u64> {
-        self.expiry_rows().map(|row| row.map(|(_, len)| parse_trailing_number(&len).unwrap_or(0))).sum()
+        self.scan_stored_envelope_expiries().map(|row| row.map(|(_, len)| parse_trailing_number(&len).unwrap_or(0))).sum()
     }
 
     /// One row per relayed envelope whose bytes are stored, oldest first.
-    fn expiry_rows(&self) -> impl Iterator<Item = Result<Row>> {
+    fn scan_stored_envelope_expiries(&self) -> impl Iterator<Item = Result<Row>> {
         let rows = self.db.scan(Cf::EnvelopeExpiry, &[], None);
         rows.take_while(|row| !matches!(row, Ok((key, _)) if key.first() == Some(&RUN)))
     }

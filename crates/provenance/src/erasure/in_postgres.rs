@@ -24,7 +24,7 @@ impl DataKeys {
                 kek
             }
         };
-        let next = rows.next_id()?;
+        let next = rows.find_next_unused_id()?;
         Self::with_kek(&kek, dir, Some(rows), next)
     }
 

@@ -123,7 +123,7 @@ fn open_or_create_segment(dir: &Path, path: &Path) -> Result<File> {
 }
 
 /// Whether `newer` can replace `older` without loss: each key of `older` is in it, or was destroyed on purpose.
-pub(crate) fn supersedes(newer: &[u8], older: &[u8]) -> bool {
+pub(crate) fn can_replace_without_key_loss(newer: &[u8], older: &[u8]) -> bool {
     let mut slots = newer.chunks(SLOT_BYTES);
     older.chunks(SLOT_BYTES).all(|old| {
         let new = slots.next();

@@ -20,7 +20,7 @@ const NEWEST: usize = 1_024;
 const PARTS: u64 = 256;
 
 /// The times at which a key period of `log` begins or ends in any roster. Malformed rosters are left for the verifier to report.
-pub(super) fn key_period_bounds(rosters: &[(RosterVersion, Vec<u8>)], log: &LogId) -> BTreeSet<UnixSeconds> {
+pub(super) fn collect_key_period_bounds(rosters: &[(RosterVersion, Vec<u8>)], log: &LogId) -> BTreeSet<UnixSeconds> {
     rosters
         .iter()
         .filter_map(|(_, bytes)| codec::decode::<SignedRoster>(bytes, ROSTER_FRAME_BYTES_MAX).ok())
@@ -56,7 +56,7 @@ impl CheckpointSelector {
         Self { period_bounds, leaves_per_part, run: None, older: Vec::new(), newest: VecDeque::new() }
     }
 
-    pub(super) fn push(&mut self, checkpoint: StoredHead) {
+    pub(super) fn offer_checkpoint(&mut self, checkpoint: StoredHead) {
         let run = Some(self.identify_run(&checkpoint));
         let starts_run = self.run != run;
         self.run = run;
@@ -105,7 +105,7 @@ mod tests {
         for size in 1..=log_size {
             let hint = KeyHint::of("log", "test", &[u8::from(size >= new_keys_from)]);
             let line = SignatureLine { name: "log", hint, payload: vec![0; 8] };
-            selector.push(StoredHead {
+            selector.offer_checkpoint(StoredHead {
                 head: Head { size: TreeSize(size), root: NodeHash([0; 32]) },
                 timestamp: UnixSeconds(size),
                 note: format!("text\n\n{}", line.to_text()),

@@ -60,7 +60,7 @@ impl Store {
         }
 
         // Finish with what belongs to no single log, such as the member lists.
-        self.export_common_files(writer, scope, logs)
+        self.add_common_files_and_manifest(writer, scope, logs)
     }
 
     /// Returns the first checkpoint from `size` on, or `newest` if that comes sooner.
@@ -84,7 +84,7 @@ impl Store {
             }
 
             let from = exported.get(&record.id).copied().unwrap_or(0);
-            if let Some(newest) = self.newest_fully_stored_head(&record.id, TreeSize(from))? {
+            if let Some(newest) = self.find_newest_fully_stored_head(&record.id, TreeSize(from))? {
                 heads.push((record, from, newest));
             }
         }
@@ -116,7 +116,7 @@ impl Store {
     }
 
     /// The newest checkpoint whose leaves are all stored. A mirror that lags is searched only from the size `from` on.
-    fn newest_fully_stored_head(&self, log: &LogId, from: TreeSize) -> Result<Option<StoredHead>> {
+    fn find_newest_fully_stored_head(&self, log: &LogId, from: TreeSize) -> Result<Option<StoredHead>> {
         let newest = self.logs.head(log)?;
         let stored = self.logs.log_size(log)?;
         match newest {
@@ -146,7 +146,7 @@ impl Store {
                 if width > 0 {
                     writer.add_listed_file(
                         &LogPaths(record.id).tile(tile, width),
-                        &tree.tile_bytes(level, index, width)?,
+                        &tree.read_tile_bytes(level, index, width)?,
                     )?;
                 }
             }

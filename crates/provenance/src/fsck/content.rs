@@ -67,7 +67,7 @@ pub(super) fn check_indexes_and_content(
     check_envelopes(store, plan, report);
     check_objects(store, plan, report);
     // Rows that cannot be read at all are reported below.
-    if store.check_documents().is_ok() && store.unreadable().documents > 0 {
+    if store.record_unreadable_documents().is_ok() && store.unreadable().documents > 0 {
         report.add_or_extend_finding(StoreFinding::for_lost_rows(Cf::Document.name()));
     }
     for cf in Cf::ALL.iter().filter(|cf| !LOOKED_AT.contains(cf)) {
@@ -160,7 +160,7 @@ fn find_envelope_damage(store: &Store, options: &FsckOptions<'_>, digest: &Heade
         Err(error) => return Some(DamageKind::from_error(&error)),
     };
 
-    match body_matches_header(store, options, digest, body) {
+    match is_envelope_body_intact(store, options, digest, body) {
         Ok(true) => None,
         Ok(false) => Some(DamageKind::Wrong),
         Err(error) => Some(DamageKind::from_error(&error)),
@@ -168,7 +168,7 @@ fn find_envelope_damage(store: &Store, options: &FsckOptions<'_>, digest: &Heade
 }
 
 /// A directly delivered envelope has no header in the log, so only RocksDB's checksum covers it.
-fn body_matches_header(
+fn is_envelope_body_intact(
     store: &Store,
     plan: &FsckOptions<'_>,
     digest: &HeaderDigest,
@@ -226,14 +226,14 @@ fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRepo
             report.add_or_extend_finding(WRONG_INDEX);
         }
 
-        if let Some(finding) = find_payload_damage(store, options, record.object, &key, id) {
+        if let Some(finding) = check_and_record_payload_damage(store, options, record.object, &key, id) {
             report.add_or_extend_finding(finding);
         }
     }
 }
 
 /// Reads an object's payload, and returns a finding if it is lost or damaged.
-fn find_payload_damage(
+fn check_and_record_payload_damage(
     store: &Store,
     options: &FsckOptions<'_>,
     object: ObjectRef,
@@ -261,7 +261,7 @@ fn check_payload(store: &Store, object: &ObjectRef, row_key: &[u8], data_key: Da
         return payload.authenticate();
     }
 
-    store.keys.check_locked_key(data_key)?;
+    store.keys.check_key_slot_exists(data_key)?;
     if !store.db.has_stored_bytes(Cf::Payload, row_key)? {
         return Err(StoreError::PayloadLost);
     }
@@ -272,7 +272,7 @@ fn check_payload(store: &Store, object: &ObjectRef, row_key: &[u8], data_key: Da
 /// This hub's own objects are recovered from the views that other hubs received.
 fn choose_repair_for_lost_object(store: &Store, plan: &FsckOptions<'_>, log: &LogId, index: LeafIndex) -> RepairAction {
     let is_possible = match store.logs.entry(log, index) {
-        _ if *log == plan.own => was_view_announced(store, log, index),
+        _ if *log == plan.own => may_have_announced_view(store, log, index),
         Ok(entry) => entry.header.is_some(),
         Err(fault) => matches!(fault, StoreError::Gap { .. }),
     };
@@ -281,7 +281,7 @@ fn choose_repair_for_lost_object(store: &Store, plan: &FsckOptions<'_>, log: &Lo
 
 /// Whether a view was announced for this hub's object at `index`. That leaf is either its RELEASE, followed by key grants and
 /// views, or a view itself if the object was recovered before.
-fn was_view_announced(store: &Store, own: &LogId, index: LeafIndex) -> bool {
+fn may_have_announced_view(store: &Store, own: &LogId, index: LeafIndex) -> bool {
     let kind = |index: u64| store.logs.entry(own, LeafIndex(index)).map(|entry| entry.leaf.kind);
     matches!(kind(index.0), Ok(LeafKind::Publish))
         || (index.0 + 1..)

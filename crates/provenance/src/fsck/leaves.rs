@@ -52,12 +52,12 @@ pub(super) fn check_log(
     };
 
     // Load the signed roots (heads). Each is compared when the rebuilt tree reaches its size.
-    checker.read_heads();
+    checker.load_and_check_heads();
 
     // The hub may be appending meanwhile. Read the log's size and its newest hashes (the tree's right edge) under one
     // lock, so that they agree. Later leaves are not checked.
     let commit = store.db.lock_commit();
-    let extent = apparent_log_size(store, number);
+    let extent = infer_log_size(store, number);
     let edges = EdgeTiles::load(&store.db, number);
     drop(commit);
     checker.expected.extents.insert(number, extent);
@@ -66,7 +66,7 @@ pub(super) fn check_log(
 }
 
 /// The apparent size of a log: the largest one implied by its stored leaves or its partial Merkle tiles.
-pub(super) fn apparent_log_size(store: &Store, number: LogNumber) -> u64 {
+pub(super) fn infer_log_size(store: &Store, number: LogNumber) -> u64 {
     let last = |cf| {
         store.db.last_key(cf, Key::from_log(number).as_ref()).ok().flatten().and_then(|key| parse_trailing_number(&key))
     };
@@ -104,7 +104,7 @@ impl LogChecker<'_> {
         self.report.add_or_extend_finding(StoreFinding { log: Some(self.record.id), part, range, fault, remedy });
     }
 
-    fn read_heads(&mut self) {
+    fn load_and_check_heads(&mut self) {
         for row in self.store.db.scan(Cf::Checkpoint, Key::from_log(self.number).as_ref(), None) {
             match row.and_then(|(_, value)| decode_row::<StoredHead>(Cf::Checkpoint, &value)) {
                 Ok(head) if note_matches_head(&head) => drop(self.heads.insert(head.head.size.0, head)),
@@ -120,7 +120,7 @@ impl LogChecker<'_> {
     fn check_leaves_and_end(&mut self, extent: u64, edges: Result<EdgeTiles>) {
         // Leaves are stored in bundles of a fixed size. Check them in order, until damage makes the rest unverifiable.
         for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-            let can_continue = self.check_bundle(first..extent.min(first + BUNDLE_LEAVES));
+            let can_continue = self.check_bundle_and_extend_tree(first..extent.min(first + BUNDLE_LEAVES));
             if !can_continue {
                 return;
             }
@@ -132,7 +132,7 @@ impl LogChecker<'_> {
     }
 
     /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.
-    fn check_bundle(&mut self, range: Range<u64>) -> bool {
+    fn check_bundle_and_extend_tree(&mut self, range: Range<u64>) -> bool {
         let rows = match self.store.logs.read_leaf_rows(self.number, range.clone()) {
             Ok(rows) => rows,
             Err(error) => return self.report_and_use_stored_hashes(range, DamageKind::from_error(&error)),
@@ -153,7 +153,7 @@ impl LogChecker<'_> {
         let hashes = match read_hashes_from_tiles(&self.store.db, self.number, &range) {
             Some(hashes) if can_fetch => hashes,
             _ => {
-                let remedy = self.truncation_action(range.start);
+                let remedy = self.choose_truncation_action(range.start);
                 self.add_finding(StorePart::Leaves, Some(range), fault, remedy);
                 return false;
             }
@@ -314,7 +314,7 @@ impl LogChecker<'_> {
         }
 
         // The head is authentic, so the leaves since the last matching head are wrong.
-        let remedy = self.truncation_action(self.verified_size.0);
+        let remedy = self.choose_truncation_action(self.verified_size.0);
         self.add_finding(StorePart::Leaves, Some(self.verified_size.0..size.0), DamageKind::Wrong, remedy);
         false
     }
@@ -324,7 +324,7 @@ impl LogChecker<'_> {
     }
 
     /// A mirror can be truncated anywhere, but this hub's log only at a signed size. It is then treated as restored from a backup.
-    fn truncation_action(&self, at: u64) -> RepairAction {
+    fn choose_truncation_action(&self, at: u64) -> RepairAction {
         RepairAction::CutBack(if self.is_own { self.verified_size } else { TreeSize(at) })
     }
 
@@ -364,7 +364,7 @@ impl LogChecker<'_> {
     /// A mirror may lag behind its head, but this hub must have every leaf that it has signed.
     fn check_own_log_is_complete(&mut self, size: TreeSize, signed_size: TreeSize) {
         if signed_size > size {
-            let remedy = self.truncation_action(size.0);
+            let remedy = self.choose_truncation_action(size.0);
             self.add_finding(StorePart::Leaves, Some(size.0..signed_size.0), DamageKind::Missing, remedy);
         } else if (0..STATE_READS).all(|_| self.store.load_own_log_state(&self.record.id).is_err()) {
             // One failed read could be a race with the writer, but all of them failed.

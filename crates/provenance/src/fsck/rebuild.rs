@@ -59,7 +59,7 @@ impl Store {
     }
 
     /// Leaves on disk, gaps included.
-    pub(super) fn stored_leaf_count(&self, log: LogNumber) -> Result<u64> {
+    pub(super) fn count_stored_leaves(&self, log: LogNumber) -> Result<u64> {
         let last = |cf| {
             Ok::<_, StoreError>(
                 self.db.last_key(cf, Key::from_log(log).as_ref())?.and_then(|key| parse_trailing_number(&key)),
@@ -74,7 +74,7 @@ impl Store {
 
     /// Rebuilds the Merkle tiles from the leaves. For lost leaves, reuses the hashes in the old tile.
     pub(super) fn rebuild_tree(&self, log: LogNumber) -> Result<()> {
-        let size = self.stored_leaf_count(log)?;
+        let size = self.count_stored_leaves(log)?;
         let mut edges = EdgeTiles::default();
         let mut batch = self.db.new_batch();
         for bundle in 0..size.div_ceil(BUNDLE_LEAVES) {
@@ -91,7 +91,7 @@ impl Store {
         batch.delete_prefixed_rows_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
         edges.put_edge_rows(&mut batch, log);
         batch.commit()?;
-        self.logs.set_edges(log, edges);
+        self.logs.cache_edge_tiles(log, edges);
         Ok(())
     }
 
@@ -114,7 +114,7 @@ impl Store {
         }
 
         match heads.last() {
-            Some(head) => Logs::put_own_head(&mut batch, log, head),
+            Some(head) => Logs::put_head_and_checkpoint(&mut batch, log, head),
             None => batch.delete(Cf::Head, Key::from_log(log).append_byte(HEAD_SIGNED)),
         }
         batch.commit()?;
@@ -152,7 +152,7 @@ impl Store {
         let first = LeafIndex(signed.0);
         let mut batch = self.db.new_batch();
         if signed < size {
-            let head = Head { size, root: edges.frontier()?.root() };
+            let head = Head { size, root: edges.compute_frontier()?.root() };
             if self
                 .read_pending_head(log)
                 .is_ok_and(|row| row.is_some_and(|row| row.head == head && row.first == first))
@@ -176,7 +176,7 @@ impl Store {
             tracing::warn!(%error, "cannot requeue this hub's unsigned log entries during the repair");
         });
 
-        let lost = signed.0..self.stored_leaf_count(log)?.max(signed.0);
+        let lost = signed.0..self.count_stored_leaves(log)?.max(signed.0);
         let prefix = Key::from_log(log);
         let first = LeafIndex(signed.0);
         let mut batch = self.db.new_batch();
@@ -227,10 +227,10 @@ impl Store {
     }
 
     /// Recreates lost log records from each log's first leaf. Deletes unidentifiable logs, whose number a new log would reuse.
-    pub(super) fn recreate_lost_log_records(&mut self, consortium: &ConsortiumId) -> Result<()> {
+    pub(super) fn recover_or_drop_unregistered_logs(&mut self, consortium: &ConsortiumId) -> Result<()> {
         let mut number = Some(LogNumber(0));
         while let Some(log) = number {
-            let has_leaves = self.stored_leaf_count(log)? > 0;
+            let has_leaves = self.count_stored_leaves(log)? > 0;
             if has_leaves && self.logs.find_log_id(log).is_none() {
                 match self.recover_log_record(log, consortium) {
                     Some(record) => {

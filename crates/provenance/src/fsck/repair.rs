@@ -107,12 +107,12 @@ impl Store {
         let mut lost = list_irreplaceable_losses(&holes);
 
         // Open the database, and restore the metadata that the check itself depends on.
-        let mut store = Self::open_with_lock(path, options, lock)?;
+        let mut store = Self::open_and_remove_leftovers(path, options, lock)?;
         if let Some(keys) = keys {
             store.attach_key_access(keys);
         }
         let may_lack_counters = skipped || family_has_unreadable_range(&holes, Cf::Meta);
-        lost.extend(store.restore_metadata(plan, may_lack_counters)?);
+        lost.extend(store.repair_metadata_and_incomplete_values(plan, may_lack_counters)?);
 
         // Then find the damage in the data, and repair it.
         let found = store.fsck(plan)?;
@@ -133,11 +133,11 @@ impl Store {
     }
 
     /// Recreates lost counters and log records, and deletes incomplete values. Returns a finding if that loses queued data.
-    fn restore_metadata(&mut self, plan: &FsckOptions<'_>, may_lack_counters: bool) -> Result<Option<StoreFinding>> {
+    fn repair_metadata_and_incomplete_values(&mut self, plan: &FsckOptions<'_>, may_lack_counters: bool) -> Result<Option<StoreFinding>> {
         if may_lack_counters {
             self.restart_lost_counters()?;
         }
-        self.recreate_lost_log_records(&plan.consortium)?;
+        self.recover_or_drop_unregistered_logs(&plan.consortium)?;
 
         if self.delete_incomplete_values()? {
             return Ok(Some(StoreFinding::for_lost_rows(Cf::Intake.name())));
@@ -237,7 +237,7 @@ impl Store {
 
         // The damaged entries. An earlier remedy may have truncated the log, so leave out those that are gone.
         let mut range = finding.range.clone().unwrap_or_default();
-        range.end = range.end.min(self.stored_leaf_count(log)?);
+        range.end = range.end.min(self.count_stored_leaves(log)?);
 
         match finding.remedy {
             // Only derived data is damaged, and the caller recomputes that for every changed log.
@@ -325,7 +325,7 @@ impl Store {
         losses: &ReceptionLosses<'_>,
         log: LogNumber,
     ) -> Result<Vec<(LogNumber, LeafIndex)>> {
-        let extent = leaves::apparent_log_size(self, log);
+        let extent = leaves::infer_log_size(self, log);
 
         let mut affected = Vec::new();
         for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {

@@ -34,7 +34,7 @@ impl PieceSplitter {
     }
 
     /// Returns the last piece, or the whole value if it was never split.
-    pub(crate) fn into_last_piece(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn flush_and_take_last_piece(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
         // More than one piece remains only if a write failed and was not retried.
         while self.is_split && self.buffer.len() > PIECE_BYTES {
             self.emit_piece(&mut piece)?;
@@ -85,7 +85,7 @@ mod tests {
                 rest = &rest[taken.unwrap()..];
             }
         }
-        let rest = cutter.into_last_piece(|_| panic!("nothing was refused")).unwrap();
+        let rest = cutter.flush_and_take_last_piece(|_| panic!("nothing was refused")).unwrap();
         written.extend_from_slice(&rest);
         assert!(written == bytes, "{len} bytes by {portion}");
         (pieces, rest.len())
@@ -115,7 +115,7 @@ mod tests {
         };
         assert!(matches!(cutter.write(&[2], &mut piece), Err(crate::StoreError::Closed)));
         // A caller that continues after the error still gets full pieces.
-        let rest = cutter.into_last_piece(&mut piece).unwrap();
+        let rest = cutter.flush_and_take_last_piece(&mut piece).unwrap();
         assert!(*rest == [1; PIECE_BYTES]);
         assert_eq!(pieces, 3);
     }

@@ -48,7 +48,7 @@ impl SpoolWriter {
     /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<SpooledBytes> {
         let Self { cutter, mut pieces } = self;
-        let mut rest = cutter.into_last_piece(|piece| pieces.write_piece(piece.len(), piece))?;
+        let mut rest = cutter.flush_and_take_last_piece(|piece| pieces.write_piece(piece.len(), piece))?;
         if pieces.count() == 0 {
             return Ok(std::mem::take(&mut *rest).into());
         }

@@ -144,7 +144,7 @@ impl WriterLoop {
             self.publish_status();
             match inbox.recv_timeout(self.time_until_wakeup()) {
                 Ok(WriterMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return,
-                Ok(WriterMessage::Pause) => return self.queue_waiting_appends(),
+                Ok(WriterMessage::Pause) => return self.queue_and_answer_waiting_appends(),
                 Ok(message) => self.handle_message(message),
                 Err(RecvTimeoutError::Timeout) => self.step_state_machine(LogWriterInput::Tick),
             }
@@ -188,7 +188,7 @@ impl WriterLoop {
             WriterMessage::Convicted => self.step_state_machine(LogWriterInput::Convicted),
             // The log is signed with two algorithms, and this is one signature. There is an outcome once both arrive.
             WriterMessage::Half(half) => {
-                if let Some(outcome) = self.signers.record_signature(half) {
+                if let Some(outcome) = self.signers.collect_signature_pair(half) {
                     self.handle_signing_outcome(outcome);
                 }
             }
@@ -306,9 +306,9 @@ impl WriterLoop {
                 LogWriterOutput::Queue(ticket) => self.queue_durably(ticket),
                 LogWriterOutput::Persist(flush) => self.persist_flush(flush),
                 LogWriterOutput::Fence { old, new } => self.compare_and_swap_fence(old, new),
-                LogWriterOutput::Sign { checkpoint, timestamp } => self.sign(checkpoint, timestamp),
-                LogWriterOutput::PersistNote(note) => self.persist_note(&note),
-                LogWriterOutput::Answer { ticket, answer } => self.send_response(ticket, answer),
+                LogWriterOutput::Sign { checkpoint, timestamp } => self.start_signing_checkpoint(checkpoint, timestamp),
+                LogWriterOutput::PersistNote(note) => self.persist_signed_checkpoint(&note),
+                LogWriterOutput::Answer { ticket, answer } => self.respond_and_release_append(ticket, answer),
                 LogWriterOutput::Announce { checkpoint, first, before } => {
                     self.announce_flush(checkpoint, first, before)
                 }
@@ -342,7 +342,7 @@ impl WriterLoop {
         let leaves: Vec<&PreparedLeaf> = appends.clone().flat_map(|append| &append.leaves).collect();
         let intakes: Vec<u64> = appends.filter_map(|append| append.intake).collect();
 
-        match self.store.persist_flush(&self.log, flush.first, &leaves, flush.head, &intakes) {
+        match self.store.commit_unsigned_leaves(&self.log, flush.first, &leaves, flush.head, &intakes) {
             Ok(()) => {
                 self.flushed_entries = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
                 for ticket in &flush.tickets {
@@ -355,7 +355,7 @@ impl WriterLoop {
     }
 
     /// Moves waiting appends to the durable queue before a pause. Persisted but unsigned leaves are requeued later by the store.
-    fn queue_waiting_appends(&mut self) {
+    fn queue_and_answer_waiting_appends(&mut self) {
         for append in self.appends.values_mut().filter(|append| !append.replies.is_empty()) {
             let intake =
                 DurableAppend { urgent: append.lane == Lane::Urgent, leaves: std::mem::take(&mut append.leaves) };
@@ -392,7 +392,7 @@ impl WriterLoop {
         }
     }
 
-    fn sign(&mut self, checkpoint: Checkpoint, timestamp: UnixSeconds) {
+    fn start_signing_checkpoint(&mut self, checkpoint: Checkpoint, timestamp: UnixSeconds) {
         let timestamp = timestamp.max(self.last_key_period_start());
         let Some(signing) = self.keys.iter().find(|signing| signing.period.covers(timestamp)) else {
             (self.events)(WriterEvent::NoKeys { at: timestamp });
@@ -402,7 +402,7 @@ impl WriterLoop {
         let message = checkpoint.bytes_to_sign(timestamp);
         self.signing = Some((checkpoint, timestamp));
         self.signed_with = Some(signing.period.keys.clone());
-        if !self.signers.start_signing(&signing.names, message.as_bytes()) {
+        if !self.signers.try_start_signing(&signing.names, message.as_bytes()) {
             self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
         }
     }
@@ -429,13 +429,13 @@ impl WriterLoop {
         }
     }
 
-    fn persist_note(&mut self, note: &SignedCheckpoint) {
+    fn persist_signed_checkpoint(&mut self, note: &SignedCheckpoint) {
         let head = Head { size: note.checkpoint.size, root: note.checkpoint.root };
         let Some(keys) = &self.signed_with else {
             return self.step_state_machine(LogWriterInput::Failed(WriterStep::PersistNote));
         };
         let stored = StoredHead { head, timestamp: note.timestamp, note: note.to_note(keys) };
-        match self.store.persist_note(&self.log, &stored) {
+        match self.store.commit_signed_head(&self.log, &stored) {
             Ok(()) => {
                 self.newest_timestamp = Some(note.timestamp);
                 self.step_state_machine(LogWriterInput::NotePersisted(head));
@@ -444,7 +444,7 @@ impl WriterLoop {
         }
     }
 
-    fn send_response(&mut self, ticket: AppendTicket, outcome: AppendOutcome) {
+    fn respond_and_release_append(&mut self, ticket: AppendTicket, outcome: AppendOutcome) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         let response = to_append_response(outcome);
         for reply in std::mem::take(&mut append.replies) {

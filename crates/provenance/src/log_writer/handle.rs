@@ -123,7 +123,7 @@ impl LogWriter {
     pub fn append_all(&self, appends: Vec<AppendRequest>, lane: Lane) {
         let (leaves, mut replies): (Vec<_>, Vec<_>) =
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
-        let prepared = match self.prepare_leaves(leaves) {
+        let prepared = match self.spool_and_encrypt_leaves(leaves) {
             Ok(prepared) => prepared,
             Err(error) => return refuse_all(replies, error),
         };
@@ -302,14 +302,14 @@ impl LogWriter {
 
     /// Does the slow part of several appends in the caller's thread: writes large envelopes to disk, and encrypts
     /// objects.
-    fn prepare_leaves(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
+    fn spool_and_encrypt_leaves(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
         let mut prepared_appends = Vec::with_capacity(appends.len());
         let mut objects = Vec::new();
         for leaves in appends {
             let mut prepared = Vec::with_capacity(leaves.len());
             for mut leaf in leaves {
                 objects.push(leaf.object.take());
-                prepared.push(self.prepare_leaf(leaf)?);
+                prepared.push(self.convert_leaf_and_spool_envelope(leaf)?);
             }
             prepared_appends.push(prepared);
         }
@@ -319,7 +319,7 @@ impl LogWriter {
     }
 
     /// Converts a leaf without its object, and writes its envelope to disk if that is large.
-    fn prepare_leaf(&self, leaf: NewLeaf) -> Result<PreparedLeaf> {
+    fn convert_leaf_and_spool_envelope(&self, leaf: NewLeaf) -> Result<PreparedLeaf> {
         let envelope = match leaf.envelope {
             Some(bytes) => Some(self.store.envelopes.spool_if_large(bytes)?),
             None => None,
@@ -349,7 +349,7 @@ impl LogWriter {
             return Ok(());
         }
 
-        for (leaf, encrypted) in leaves.into_iter().zip(self.store.objects.encrypt_objects(objects)?) {
+        for (leaf, encrypted) in leaves.into_iter().zip(self.store.objects.encrypt_objects_and_persist_keys(objects)?) {
             leaf.object = Some(encrypted);
         }
         Ok(())

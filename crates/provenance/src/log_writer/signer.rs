@@ -49,7 +49,7 @@ impl Signers {
     }
 
     /// Starts both signatures. Returns `false` if a signing thread is still stuck in an earlier job, or has ended.
-    pub(crate) fn start_signing(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
+    pub(crate) fn try_start_signing(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
         self.job += 1;
         self.parts = Some(PartialSignatures::default());
         let number = self.job;
@@ -64,7 +64,7 @@ impl Signers {
     }
 
     /// Records one signature, and returns the outcome once both have arrived. Ignores abandoned jobs.
-    pub(crate) fn record_signature(&mut self, half: SignatureHalf) -> Option<SigningOutcome> {
+    pub(crate) fn collect_signature_pair(&mut self, half: SignatureHalf) -> Option<SigningOutcome> {
         if half.job != self.job {
             return None;
         }

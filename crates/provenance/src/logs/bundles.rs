@@ -18,7 +18,7 @@ impl Logs {
     /// To save database rows, each complete bundle of 256 leaves is stored as one. The leaves after the last
     /// complete bundle, the tail, have one row each. A log of 600 leaves thus has two bundles and a tail of 88
     /// rows.
-    pub(crate) fn put_bundles(
+    pub(crate) fn append_leaf_rows(
         &self,
         batch: &mut Batch<'_>,
         number: LogNumber,
@@ -103,7 +103,7 @@ impl Logs {
         // A bundle that is not full yet is stored as single rows, the tail.
         let mut rows = match self.db.with_borrowed_value(Cf::Bundle, &key, parse_bundle)? {
             Some(rows) => rows?,
-            None => self.parse_tail(number, range.clone())?,
+            None => self.read_and_parse_tail(number, range.clone())?,
         };
 
         if rows.len() < count
@@ -125,7 +125,7 @@ impl Logs {
     }
 
     /// Reads and parses the leaves in `range` that are stored as single rows.
-    fn parse_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
+    fn read_and_parse_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
         self.read_tail(number, range)?.iter().map(|row| StoredRow::parse(row)).collect()
     }
 

@@ -42,8 +42,8 @@ impl Logs {
 
         let rows: Vec<&Entry> = entries.iter().collect();
         let mut batch = self.db.new_batch();
-        Self::index_entries(&mut batch, number, range.start, &rows, &hashes);
-        self.put_bundles(&mut batch, number, range.start, &rows)?;
+        Self::put_indexes_and_openings(&mut batch, number, range.start, &rows, &hashes);
+        self.append_leaf_rows(&mut batch, number, range.start, &rows)?;
         batch.delete(Cf::Gap, Key::from_log(number).append_number(range.start / BUNDLE_LEAVES));
         batch.commit()
     }

@@ -69,7 +69,7 @@ impl EdgeTiles {
     }
 
     /// The compact range over all leaves.
-    pub(crate) fn frontier(&self) -> Result<Frontier> {
+    pub(crate) fn compute_frontier(&self) -> Result<Frontier> {
         let mut hashes = Vec::new();
         for level in self.levels.iter().rev() {
             let mut rest = level.as_slice();
@@ -194,7 +194,7 @@ impl<'a> LogTree<'a> {
     }
 
     /// The first `width` hashes of a tile, as its file has them.
-    pub(crate) fn tile_bytes(&self, level: u8, number: u64, width: u64) -> Result<Vec<u8>> {
+    pub(crate) fn read_tile_bytes(&self, level: u8, number: u64, width: u64) -> Result<Vec<u8>> {
         let hashes = self.tile(level, number)?.unwrap_or_default();
         let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
         hashes.map(concat_hashes).ok_or(StoreError::Inconsistent { what: "tile" })

@@ -2,7 +2,7 @@
 
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
-use crate::objects::{Objects, delete_record};
+use crate::objects::{Objects, delete_record_and_derived_rows};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
@@ -24,7 +24,7 @@ impl Objects {
         for record in self.catalog.object_records(&object.uuid)? {
             let is_same_version = record.object.log == object.log && record.object.version == object.version;
             if is_same_version && (record.object.index == object.index || self.has_lost_payload(&record)?) {
-                delete_record(batch, &self.logs.object_key(&record.object)?, &record)?;
+                delete_record_and_derived_rows(batch, &self.logs.object_key(&record.object)?, &record)?;
                 self.keys.record_read_outcome(EncryptedItem::Object(record.object), &Ok(()));
             }
         }

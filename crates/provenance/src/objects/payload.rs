@@ -114,7 +114,7 @@ impl PayloadWriter {
     /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<NewPayload> {
         let Self { cutter, mut pieces, key, cipher, context } = self;
-        let rest = cutter.into_last_piece(|piece| {
+        let rest = cutter.flush_and_take_last_piece(|piece| {
             pieces.write_piece(piece.len(), &cipher.compress_and_encrypt_piece(pieces.count(), false, piece)?)
         })?;
         // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.

@@ -71,7 +71,7 @@ impl PayloadReader {
                 Ok(Self { len: plain.len() as u64, plain, position: 0, following: None })
             }
             StoredBytes::Pieces(pieces) => match pieces.chunked_id() {
-                Some(id) => Ok(Self::from_chunks(ChunkedView::read(db, id, cipher)?, pieces.len)),
+                Some(id) => Ok(Self::from_chunks(ChunkedView::load_from_manifest(db, id, cipher)?, pieces.len)),
                 None => Self::from_pieces(Arc::clone(db), pieces, cipher),
             },
         }

@@ -100,7 +100,7 @@ impl Objects {
         let Some(data_key) = record.and_then(|record| record.data_key) else { return Ok(None) };
 
         let cipher = self.keys.data_keys()?.load_piece_cipher(data_key, &payload_context(object));
-        let view = cipher.and_then(|cipher| ChunkedView::read(&self.db, id, cipher));
+        let view = cipher.and_then(|cipher| ChunkedView::load_from_manifest(&self.db, id, cipher));
         // A readable manifest says nothing about the chunks, so it does not clear an earlier failure.
         if view.is_err() {
             self.keys.record_read_outcome(EncryptedItem::Object(*object), &view);

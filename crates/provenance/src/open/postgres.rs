@@ -24,7 +24,7 @@ impl Store {
         db.ensure_no_migration_marker()?;
         upgrade_schema(&db)?;
         let store = Self::from_db(db)?;
-        store.remove_interrupted_backup();
+        store.remove_leftover_backup_snapshot();
         store.delete_orphaned_pieces()?;
         Ok(store)
     }

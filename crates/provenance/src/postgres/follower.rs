@@ -162,7 +162,7 @@ impl ReplicaPoller {
         if let Ok(poll) = &poll
             && poll.role == ReadFrom::Primary
         {
-            state.record_primary(poll);
+            state.record_primary_position(poll);
         }
         if let Some(slot) = state.polls.get_mut(server) {
             *slot = Some(poll);
@@ -230,7 +230,7 @@ impl ReplicationState {
         }
     }
 
-    fn record_primary(&mut self, poll: &ServerPoll) {
+    fn record_primary_position(&mut self, poll: &ServerPoll) {
         let position = poll.counters.position();
         // Ignore a former primary, whose position is stale.
         let is_later_primary =

@@ -84,7 +84,7 @@ impl KeySlots {
     }
 
     /// The id after the highest one in use.
-    pub(crate) fn next_id(&self) -> Result<u64, PostgresError> {
+    pub(crate) fn find_next_unused_id(&self) -> Result<u64, PostgresError> {
         KEY_SLOTS.iter().try_fold(0, |next: u64, family| {
             let last = PagedRows::scan_backward(&self.0.keys, family, &[], None).next().transpose()?;
             Ok(next.max(last.and_then(|(key, _)| parse_trailing_number(&key)).map_or(0, |id| id.saturating_add(1))))

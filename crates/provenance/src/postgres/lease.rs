@@ -52,7 +52,7 @@ impl Lease {
 
     /// Why the lease was lost, if it was. Does not block.
     pub fn lost(&self) -> Option<String> {
-        self.writers.iter().find_map(|writer| writer.lease_loss_reason())
+        self.writers.iter().find_map(|writer| writer.detect_lease_loss())
     }
 
     /// Waits up to `timeout` for the lease to be lost, and returns why.

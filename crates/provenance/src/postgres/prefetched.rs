@@ -40,7 +40,7 @@ impl PrefetchRegistry {
     pub(super) fn register(&self, family: &'static str, prefixes: Vec<Vec<u8>>) -> Arc<PrefetchedRows> {
         let mut rows: BTreeMap<_, _> = prefixes.into_iter().map(|prefix| (prefix, None)).collect();
         let mut state = lock_ignoring_poison(&self.0);
-        rows.retain(|prefix, _| !state.committing.has_prefix(family, prefix));
+        rows.retain(|prefix, _| !state.committing.may_touch_prefix(family, prefix));
         let set = Arc::new(PrefetchedRows { family, rows: rows.into() });
         state.sets.retain(|set| set.strong_count() > 0);
         state.sets.push(Arc::downgrade(&set));
@@ -58,8 +58,8 @@ impl PrefetchRegistry {
     pub(super) fn invalidate_and_commit<T>(&self, writes: PostgresBatch, commit: impl FnOnce(PostgresBatch) -> T) -> T {
         let touched = writes.touched_keys();
         let mut state = lock_ignoring_poison(&self.0);
-        for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.has_prefix(set.family, &[])) {
-            lock_ignoring_poison(&set.rows).retain(|prefix, _| !touched.has_prefix(set.family, prefix));
+        for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.may_touch_prefix(set.family, &[])) {
+            lock_ignoring_poison(&set.rows).retain(|prefix, _| !touched.may_touch_prefix(set.family, prefix));
         }
         state.committing = touched;
         drop(state);

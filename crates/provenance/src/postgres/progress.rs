@@ -55,7 +55,7 @@ impl CommitCounters {
         (self.epoch, self.commits)
     }
 
-    pub(super) fn count_commit(&mut self, writes: &PostgresBatch) {
+    pub(super) fn record_commit_changes(&mut self, writes: &PostgresBatch) {
         self.commits += 1;
         self.objects += u64::from(writes.family(Cf::Change.name()).is_some());
         self.files += u64::from(writes.family(FILES).is_some());

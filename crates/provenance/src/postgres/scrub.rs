@@ -67,7 +67,7 @@ fn scrub_requested_tables(writer: &PgWriter, requests: &[ScrubRequest]) -> Resul
 
     let by_family = group_by_known_family(requests);
     let connection = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?;
-    let unfinished = connection.run_job_with_timeout(TIMEOUT, move |session| rewrite_tables(session, &by_family))?;
+    let unfinished = connection.run_job_with_timeout(TIMEOUT, move |session| rewrite_tables_and_recycle_wal(session, &by_family))?;
     drop(connection);
 
     // The requests for unfinished tables stay, for the next attempt.
@@ -98,7 +98,7 @@ fn group_by_known_family(requests: &[ScrubRequest]) -> BTreeMap<&'static str, Ve
 }
 
 /// Rewrites the table of each family, given with the keys of its requests. Returns those that need another attempt.
-fn rewrite_tables(
+fn rewrite_tables_and_recycle_wal(
     session: &mut PgSession,
     by_family: &BTreeMap<&'static str, Vec<Vec<u8>>>,
 ) -> Result<BTreeSet<&'static str>, PgSessionError> {
@@ -106,7 +106,7 @@ fn rewrite_tables(
     session.client.batch_execute("SET lock_timeout = '2s'")?;
     let mut unfinished = BTreeSet::new();
     for (family, keys) in by_family {
-        if !rewrite_table(session, family, keys)? {
+        if !try_vacuum_table(session, family, keys)? {
             unfinished.insert(*family);
         }
     }
@@ -124,7 +124,7 @@ fn rewrite_tables(
 ///
 /// `VACUUM FULL` copies deleted rows that some transaction might still see, and records its horizon as `relfrozenxid`. A request is
 /// committed with its erasure or after it, so the rows are gone if every request is older than that horizon.
-fn rewrite_table(session: &mut PgSession, family: &str, requests: &[Vec<u8>]) -> Result<bool, PgSessionError> {
+fn try_vacuum_table(session: &mut PgSession, family: &str, requests: &[Vec<u8>]) -> Result<bool, PgSessionError> {
     let size: i64 = session.query_one(&format!("SELECT pg_table_size('rows_{family}')"), &[])?.try_get(0)?;
     if !KEY_SLOTS.contains(&family) && size > TABLE_BYTES_MAX {
         return Ok(true);

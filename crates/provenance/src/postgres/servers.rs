@@ -56,7 +56,7 @@ struct Server {
 
 impl PgServers {
     pub(super) fn new(settings: &DatabaseSettings, single_server: bool) -> Result<Self, PostgresError> {
-        let addresses = settings.parse_addresses()?.into_iter().zip(settings.hosts.clone());
+        let addresses = settings.validate_and_parse_hosts()?.into_iter().zip(settings.hosts.clone());
         settings.password_file.as_deref().map(read_password).transpose()?;
         Ok(Self {
             database: settings.name.clone(),

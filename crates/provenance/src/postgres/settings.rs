@@ -62,7 +62,7 @@ impl Settings {
 
 impl DatabaseSettings {
     /// Validates the settings and returns the servers.
-    pub(super) fn parse_addresses(&self) -> Result<Vec<Address>, PostgresError> {
+    pub(super) fn validate_and_parse_hosts(&self) -> Result<Vec<Address>, PostgresError> {
         if !(1..=HOSTS_MAX).contains(&self.hosts.len()) {
             return Err(invalid_setting_error("hosts", format!("expected 1 to {HOSTS_MAX} servers")));
         }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     fn faulty(settings: &DatabaseSettings) -> Option<&'static str> {
-        match settings.parse_addresses() {
+        match settings.validate_and_parse_hosts() {
             Err(PostgresError::Settings { setting, .. }) => Some(setting),
             _ => None,
         }

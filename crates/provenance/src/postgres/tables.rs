@@ -94,7 +94,7 @@ impl PgTables {
     ) -> Option<Arc<PrefetchedRows>> {
         let Self::Writer(writer) = self else { return None };
         let prefixes = prefixes.take(PREFETCHED_MAX).collect::<Vec<_>>();
-        if prefixes.len() < PREFETCHED_MIN || writer.lease_loss_reason().is_some() {
+        if prefixes.len() < PREFETCHED_MIN || writer.detect_lease_loss().is_some() {
             return None;
         }
         let set = writer.prefetched.register(family, prefixes);

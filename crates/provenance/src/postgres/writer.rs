@@ -109,7 +109,7 @@ impl PgWriter {
         self.epoch.unsigned_abs()
     }
 
-    pub(super) fn lease_loss_reason(&self) -> Option<String> {
+    pub(super) fn detect_lease_loss(&self) -> Option<String> {
         // If the process was suspended, the lock may have expired before the renewal thread has had a chance to notice.
         if lock_ignoring_poison(&self.renewed).elapsed() >= SILENCE_MAX {
             return Some(
@@ -120,7 +120,7 @@ impl PgWriter {
     }
 
     pub(super) fn ensure_lease_held(&self) -> Result<(), PostgresError> {
-        match self.lease_loss_reason() {
+        match self.detect_lease_loss() {
             Some(reason) => Err(PostgresError::Lost { reason }),
             None => Ok(()),
         }
@@ -139,7 +139,7 @@ impl PgWriter {
 
         // Readers poll these counters to learn what has changed.
         let (connection, counters) = &mut *commits;
-        counters.count_commit(&writes);
+        counters.record_commit_changes(&writes);
         writes.put_or_delete(STATE, COUNTERS, Some(&codec::encode(&*counters)));
 
         let is_replicated = durability == Durability::Replicated;
@@ -154,12 +154,12 @@ impl PgWriter {
                 writes.execute_in_transaction(session, epoch, synchronous_commit)?;
                 if is_replicated { ensure_still_durable(session, single_server) } else { Ok(()) }
             });
-            outcome.map_err(|error| self.handle_commit_error(error))
+            outcome.map_err(|error| self.abandon_lease_unless_harmless(error))
         })
     }
 
     /// Gives up the lease, unless the server has rolled the transaction back for a harmless reason.
-    fn handle_commit_error(&self, error: PgSessionError) -> PostgresError {
+    fn abandon_lease_unless_harmless(&self, error: PgSessionError) -> PostgresError {
         if error.is_rolled_back && error.has_sqlstate_class(&HARMLESS) {
             return PostgresError::Statement { detail: error.detail };
         }

@@ -90,7 +90,7 @@ impl PostgresBatch {
 
 impl TouchedKeys {
     /// Whether a row with this prefix may change.
-    pub(super) fn has_prefix(&self, family: &str, prefix: &[u8]) -> bool {
+    pub(super) fn may_touch_prefix(&self, family: &str, prefix: &[u8]) -> bool {
         let has_prefix = |keys: &Vec<Vec<u8>>| {
             keys.get(keys.partition_point(|key| key.as_slice() < prefix)).is_some_and(|key| key.starts_with(prefix))
         };

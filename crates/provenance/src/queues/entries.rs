@@ -34,7 +34,7 @@ impl Queue {
     pub(crate) const ALL: [Self; 3] = [Self::Review, Self::Hold, Self::Contribution];
 
     /// Deletes an entry with its document.
-    pub(crate) fn delete(self, batch: &mut Batch<'_>, number: QueueNumber) -> Result<()> {
+    pub(crate) fn delete_entry_and_document(self, batch: &mut Batch<'_>, number: QueueNumber) -> Result<()> {
         batch.delete(self.family(), Key::from_number(number.0));
         batch.delete_stored_bytes(Cf::Document, self.document_key(number))
     }
@@ -172,7 +172,7 @@ impl Queues {
         let mut batch = self.db.new_batch();
         for number in numbers {
             keys.extend(self.find_verified_document_key(queue, *number)?);
-            queue.delete(&mut batch, *number)?;
+            queue.delete_entry_and_document(&mut batch, *number)?;
         }
         if !keys.is_empty() {
             self.keys.data_keys()?.destroy(&keys)?;

@@ -26,7 +26,7 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
             return fixes;
         }
         let data_at = at + RECORD_HEADER_BYTES;
-        let Some(data) = data_len(lengths).and_then(|len| bytes.get(data_at..data_at.checked_add(len)?)) else { break };
+        let Some(data) = parse_record_data_len(lengths).and_then(|len| bytes.get(data_at..data_at.checked_add(len)?)) else { break };
         fixes.extend(find_wrong_byte(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
         at = data_at + data.len();
     }
@@ -58,7 +58,7 @@ fn find_wrong_byte(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) 
     correction_to_fix(find_correction(data, stored)?, data, start, stored, checksum_at)
 }
 
-fn data_len(lengths: &[u8]) -> Option<usize> {
+fn parse_record_data_len(lengths: &[u8]) -> Option<usize> {
     let (key, rest) = lengths.split_first_chunk::<8>()?;
     let value = rest.first_chunk::<8>()?;
     usize::try_from(u64::from_le_bytes(*key).checked_add(u64::from_le_bytes(*value))?).ok()

@@ -16,7 +16,7 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
     while at + HEADER_BYTES <= bytes.len() {
         let block_end = (at / BLOCK_BYTES + 1) * BLOCK_BYTES;
         let Some(block) = bytes.get(at..block_end.min(bytes.len())) else { break };
-        match check_record(block) {
+        match diagnose_record(block) {
             Record::Whole(len) => at += len,
             Record::Wrong { fix, len } => {
                 fixes.push(Fix { offset: at + fix.offset, ..fix });
@@ -42,7 +42,7 @@ enum Record {
 ///
 /// If its checksum fails, looks for the change of one byte that makes it match. The result says whether the record
 /// is intact, can be fixed in this way, or is unreadable. Nothing is changed here.
-fn check_record(block: &[u8]) -> Record {
+fn diagnose_record(block: &[u8]) -> Record {
     // Layout in bytes: checksum (4), length (2), type (1), data. The checksum covers the type and the data.
     let Some(checksum) = read_u32_at(block, 0) else { return Record::Unreadable };
     let Some(&[low, high]) = block.get(LENGTH_AT..COVERED_AT) else { return Record::Unreadable };
@@ -59,7 +59,7 @@ fn check_record(block: &[u8]) -> Record {
     }
 
     // The checksum does not cover the length, so a wrong length needs its own search.
-    if let Some(corrected) = correct_length(block, length, checksum) {
+    if let Some(corrected) = find_length_fix(block, length, checksum) {
         return corrected;
     }
 
@@ -72,7 +72,7 @@ fn check_record(block: &[u8]) -> Record {
 }
 
 /// Tries every change to one of the two bytes of a record's length, until the checksum matches.
-fn correct_length(block: &[u8], length: u16, checksum: u32) -> Option<Record> {
+fn find_length_fix(block: &[u8], length: u16, checksum: u32) -> Option<Record> {
     for octet in 0..2 {
         for difference in 1..=u8::MAX {
             let candidate = length ^ (u16::from(difference) << (8 * octet));

@@ -8,7 +8,7 @@ use crate::db::{Db, MOVE_KEY, StoreLock, StoreOptions};
 use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
 use crate::files::{create_private_folder, list_entries, read_if_present, sync_folder, write_atomically};
-use crate::open::open_embedded;
+use crate::open::open_and_upgrade_embedded;
 use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, PagedRows, PostgresBatch, Row};
 use crate::record::{IDENTITY_KEY, StoreIdentity};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, parse_trailing_number, range_end};
@@ -63,7 +63,7 @@ impl<'a> MigrationSide<'a> {
     pub(super) fn open_embedded(directories: &EmbeddedStorePaths<'a>) -> Result<Self> {
         let path = directories.database;
         std::fs::create_dir_all(path).map_err(StoreError::from_io(path))?;
-        let db = open_embedded(path, &StoreOptions::default(), StoreLock::acquire(path)?)?;
+        let db = open_and_upgrade_embedded(path, &StoreOptions::default(), StoreLock::acquire(path)?)?;
         Ok(Self { db, keys_and_fences: Directories(*directories) })
     }
 
@@ -87,15 +87,15 @@ impl<'a> MigrationSide<'a> {
                 return Ok(false);
             }
         }
-        Ok(self.identity()?.is_none())
+        Ok(self.read_identity()?.is_none())
     }
 
     pub(super) fn is_other_hub_than(&self, other: &Self) -> Result<bool> {
-        let (Some(own), Some(other)) = (self.identity()?, other.identity()?) else { return Ok(false) };
+        let (Some(own), Some(other)) = (self.read_identity()?, other.read_identity()?) else { return Ok(false) };
         Ok(own.consortium != other.consortium || own.hub != other.hub)
     }
 
-    fn identity(&self) -> Result<Option<StoreIdentity>> {
+    fn read_identity(&self) -> Result<Option<StoreIdentity>> {
         self.db.get_row(Cf::Meta, IDENTITY_KEY)
     }
 
@@ -133,7 +133,7 @@ impl<'a> MigrationSide<'a> {
                 flatten_rows(files.map(|(segment, path)| segments::read_used_slots(segment, &path)))
             }
             (MigrationPart::Slots, Tables(_, slots)) => {
-                let segments = 0..slots.next_id()?.div_ceil(SLOTS_PER_SEGMENT);
+                let segments = 0..slots.find_next_unused_id()?.div_ceil(SLOTS_PER_SEGMENT);
                 flatten_rows(segments.map(|segment| Ok(slots.read_segment(segment)?)))
             }
             (MigrationPart::Fences, Directories(paths)) => {

@@ -27,7 +27,7 @@ pub(crate) struct WriteLock {
 
 impl KeyDirectory {
     /// Opens the directory, creating it when absent; refuses one that others may enter.
-    pub(crate) fn open(path: &Path) -> Result<Self, KeyStoreError> {
+    pub(crate) fn open_or_create(path: &Path) -> Result<Self, KeyStoreError> {
         match DirBuilder::new().mode(0o700).create(path) {
             Ok(()) => {}
             Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
@@ -45,7 +45,7 @@ impl KeyDirectory {
         Ok(WriteLock { _file: file })
     }
 
-    pub(crate) fn kind_of(&self, name: &KeyName) -> Result<Option<KeyKind>, KeyStoreError> {
+    pub(crate) fn find_key_kind(&self, name: &KeyName) -> Result<Option<KeyKind>, KeyStoreError> {
         for kind in KeyKind::ALL {
             let path = self.key_path(name, kind);
             if path.try_exists().map_err(|e| file_error(&path, e))? {
@@ -82,7 +82,7 @@ impl KeyDirectory {
         kind: KeyKind,
         secret: &[u8],
     ) -> Result<(), KeyStoreError> {
-        if self.kind_of(name)?.is_some() {
+        if self.find_key_kind(name)?.is_some() {
             return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() });
         }
 
@@ -100,9 +100,9 @@ impl KeyDirectory {
 
     /// Removes the key file of that name. The overwriting is best effort: flash may keep old blocks.
     pub(crate) fn overwrite_and_remove_key(&self, _lock: &WriteLock, name: &KeyName) -> Result<(), KeyStoreError> {
-        let Some(kind) = self.kind_of(name)? else { return Ok(()) };
+        let Some(kind) = self.find_key_kind(name)? else { return Ok(()) };
         let path = self.key_path(name, kind);
-        overwrite(&path).and_then(|()| std::fs::remove_file(&path)).map_err(|e| file_error(&path, e))?;
+        overwrite_with_zeros(&path).and_then(|()| std::fs::remove_file(&path)).map_err(|e| file_error(&path, e))?;
         self.sync()
     }
 
@@ -115,7 +115,7 @@ impl KeyDirectory {
     }
 }
 
-fn overwrite(path: &Path) -> std::io::Result<()> {
+fn overwrite_with_zeros(path: &Path) -> std::io::Result<()> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     let len = usize::try_from(file.metadata()?.len().min(KEY_FILE_BYTES_MAX)).unwrap_or_default();
     file.rewind()?;

@@ -23,7 +23,7 @@ pub(crate) type KeyBytesResult = Result<Zeroizing<Vec<u8>>, KeyStoreError>;
 
 impl KeyFiles {
     pub(crate) fn open(directory: &Path) -> Result<Self, KeyStoreError> {
-        Ok(Self { directory: KeyDirectory::open(directory)?, loaded: Mutex::default() })
+        Ok(Self { directory: KeyDirectory::open_or_create(directory)?, loaded: Mutex::default() })
     }
 
     /// Whether the directory exists and holds a key file. Creates nothing.
@@ -57,7 +57,7 @@ impl KeyFiles {
         if let Some((found, key)) = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
             return if *found == kind { Ok(Arc::clone(key)) } else { Err(wrong_kind_error(name, kind)) };
         }
-        if self.directory.kind_of(name)?.is_some_and(|found| found != kind) {
+        if self.directory.find_key_kind(name)?.is_some_and(|found| found != kind) {
             return Err(wrong_kind_error(name, kind));
         }
 
@@ -71,7 +71,7 @@ impl KeyFiles {
 
     /// Whether there is a key of that name, of any kind.
     pub(crate) fn contains(&self, name: &KeyName) -> Result<bool, KeyStoreError> {
-        Ok(self.directory.kind_of(name)?.is_some())
+        Ok(self.directory.find_key_kind(name)?.is_some())
     }
 
     /// Removes the key of that name, if there is one.

@@ -63,7 +63,7 @@ pub fn serve() -> Result<(), ServeError> {
         Err(error) => return send_setup_response(&mut socket, Err(error)),
     };
 
-    let workers = store.sessions().clamp(1, WORKERS_MAX);
+    let workers = store.max_sessions().clamp(1, WORKERS_MAX);
     let response = OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers };
     send_setup_response(&mut socket, encode(&response))?;
     run_workers(store, socket, workers)

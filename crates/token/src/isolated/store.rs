@@ -164,7 +164,7 @@ impl IsolatedKeyStore {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn generate_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
         self.evict_public_key(name);
         Ok(self.call_and_record_health(KeyOperation::Generate(kind), name, &[], &[])?.to_vec())
     }
@@ -263,21 +263,21 @@ impl KeyStore for IsolatedKeyStore {
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        P384PublicKey::try_from(self.generate(name, KeyKind::P384)?.as_slice()).map_err(|_| faulty_key_error(name))
+        P384PublicKey::try_from(self.generate_key(name, KeyKind::P384)?.as_slice()).map_err(|_| faulty_key_error(name))
     }
 
     fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        MlDsa65PublicKey::try_from(self.generate(name, KeyKind::MlDsa65)?.as_slice())
+        MlDsa65PublicKey::try_from(self.generate_key(name, KeyKind::MlDsa65)?.as_slice())
             .map_err(|_| faulty_key_error(name))
     }
 
     fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        MlDsa87PublicKey::try_from(self.generate(name, KeyKind::MlDsa87)?.as_slice())
+        MlDsa87PublicKey::try_from(self.generate_key(name, KeyKind::MlDsa87)?.as_slice())
             .map_err(|_| faulty_key_error(name))
     }
 
     fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        self.generate(name, KeyKind::Wrapping).map(drop)
+        self.generate_key(name, KeyKind::Wrapping).map(drop)
     }
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
@@ -298,7 +298,7 @@ impl KeyStore for IsolatedKeyStore {
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         let public = self.p384(name)?;
         let raw = self.call_and_record_health(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
-        signature_check::verify_p384(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
+        signature_check::normalise_and_verify_p384(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {

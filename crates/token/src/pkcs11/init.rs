@@ -52,13 +52,13 @@ pub fn load_module(module: &Path, profile: Option<&str>) -> Result<(), KeyStoreE
 /// one, [`KeyStoreError::AmbiguousToken`] when the label is taken.
 pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreError> {
     let module = Module::load(request.module, None)?;
-    initialise(&module.lock_shared(), request).map_err(AttemptError::into_error)
+    initialise_token_and_pins(&module.lock_shared(), request).map_err(AttemptError::into_error)
 }
 
 /// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
 pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
     let module = Module::load(module, None)?;
-    find_slot_for_label(&module.lock_shared(), slot, label).map(drop).map_err(AttemptError::into_error)
+    find_slot_for_new_token(&module.lock_shared(), slot, label).map(drop).map_err(AttemptError::into_error)
 }
 
 /// The configuration file of a software token: slot numbers and the database file of each.
@@ -76,7 +76,7 @@ pub fn softtoken_configuration(slots: &[(u32, PathBuf)]) -> String {
 }
 
 /// The empty slot for a token with this label, if no token has the label yet.
-fn find_slot_for_label(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> AttemptResult<Slot> {
+fn find_slot_for_new_token(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> AttemptResult<Slot> {
     let selector = TokenSelector::Label(label.to_owned());
     match find_token_slot(entered, &selector) {
         Err(AttemptError::NoToken(_)) => find_empty_slot(entered, slot),
@@ -85,9 +85,9 @@ fn find_slot_for_label(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str
     }
 }
 
-fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResult<InitialisedToken> {
+fn initialise_token_and_pins(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResult<InitialisedToken> {
     let selector = TokenSelector::Label(request.label.to_owned());
-    let slot = find_slot_for_label(entered, request.slot, request.label)?;
+    let slot = find_slot_for_new_token(entered, request.slot, request.label)?;
 
     // A user PIN that is refused after C_InitToken would leave a token that has a label and cannot be used.
     let shortest = entered.pkcs11().get_token_info(slot)?.min_pin_length();

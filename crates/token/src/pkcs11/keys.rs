@@ -115,7 +115,7 @@ impl KeyCache {
 
 impl TokenCall<'_> {
     /// The named key, which must be of the kind.
-    pub(crate) fn find_key(&self, name: &KeyName, kind: KeyKind) -> AttemptResult<TokenKey> {
+    pub(crate) fn get_or_load_key(&self, name: &KeyName, kind: KeyKind) -> AttemptResult<TokenKey> {
         let key = match self.keys.get(self.epoch, name) {
             Some(key) => key,
             None => {
@@ -142,7 +142,7 @@ impl TokenCall<'_> {
     /// A token may ignore the attributes that we ask for, and for example make the key extractable. The new key is
     /// therefore checked like any other, and destroyed again if it fails for a reason that no retry can cure.
     /// `profile` has the settings for this device.
-    pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
+    pub(crate) fn generate_and_check_key(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
         // PKCS#11 allows several keys with one name, so we have to prevent that ourselves.
         if self.has_key_object(name)? {
             return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
@@ -160,7 +160,7 @@ impl TokenCall<'_> {
         self.generate_objects(name, kind, profile)?;
 
         // Looking the key up runs those checks. Destroy it only after a `Final` error, one that no retry can cure.
-        match self.find_key(name, kind) {
+        match self.get_or_load_key(name, kind) {
             Err(AttemptError::Final(error)) => {
                 self.destroy_key_objects(name)?;
                 Err(AttemptError::Final(error))
@@ -174,8 +174,8 @@ impl TokenCall<'_> {
         let label = name.as_str().as_bytes().to_vec();
         let common =
             vec![Attribute::Token(true), Attribute::Label(label), Attribute::Id(self.keys.cka_id_for_name(name))];
-        let public = public_template(common.clone(), kind);
-        let private = private_template(common, kind, profile);
+        let public = build_public_key_template(common.clone(), kind);
+        let private = build_private_key_template(common, kind, profile);
 
         let mechanism = match kind {
             KeyKind::P384 => Mechanism::EccKeyPairGen,
@@ -211,7 +211,7 @@ impl TokenCall<'_> {
     }
 
     /// How the token writes the public point of a P-384 key.
-    pub(crate) fn point_encoding(&self, name: &KeyName) -> AttemptResult<PointEncoding> {
+    pub(crate) fn detect_point_encoding(&self, name: &KeyName) -> AttemptResult<PointEncoding> {
         let public = find_objects_by_class(self, name, ObjectClass::PUBLIC_KEY)?;
         let value = public
             .first()
@@ -335,7 +335,7 @@ pub(crate) fn read_attribute_bytes(
     Ok(bytes.unwrap_or_default())
 }
 
-fn public_template(mut template: Vec<Attribute>, kind: KeyKind) -> Vec<Attribute> {
+fn build_public_key_template(mut template: Vec<Attribute>, kind: KeyKind) -> Vec<Attribute> {
     // CKA_PRIVATE is left to the token: AWS CloudHSM accepts only `true`, and we read public keys only after a login.
     template.push(Attribute::Verify(kind != KeyKind::Wrapping));
     match kind {
@@ -346,7 +346,7 @@ fn public_template(mut template: Vec<Attribute>, kind: KeyKind) -> Vec<Attribute
     template
 }
 
-fn private_template(mut template: Vec<Attribute>, kind: KeyKind, profile: &DeviceProfile) -> Vec<Attribute> {
+fn build_private_key_template(mut template: Vec<Attribute>, kind: KeyKind, profile: &DeviceProfile) -> Vec<Attribute> {
     template.extend([Attribute::Private(true), Attribute::Sensitive(true), Attribute::Extractable(false)]);
 
     if kind == KeyKind::Wrapping && profile.wrapping_secret.is_some() {

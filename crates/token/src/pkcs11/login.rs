@@ -81,7 +81,7 @@ impl Login {
         }
 
         // We need a new login. First clean up what is left of the previous one.
-        tracker.close_stale_session(module);
+        tracker.discard_previous_login(module);
 
         let slot = find_token_slot(module, &self.selector)?;
         let anchor = self.open_logged_in_session(module, slot, &mut tracker)?;
@@ -137,7 +137,7 @@ impl Login {
 
 impl LoginTracker {
     /// Forgets the previous login and closes its session, unless a re-initialisation has made that handle void.
-    fn close_stale_session(&mut self, module: &ModuleGuard<'_>) {
+    fn discard_previous_login(&mut self, module: &ModuleGuard<'_>) {
         if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut self.state, LoginState::Out)
             && generation == module.generation()
         {

@@ -127,23 +127,23 @@ impl Pkcs11KeyStore {
     }
 
     /// Maximum number of concurrent operations.
-    pub(crate) fn sessions(&self) -> u16 {
+    pub(crate) fn max_sessions(&self) -> u16 {
         self.sessions
     }
 
-    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
+    fn generate_key_on_token(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
         if let Some(files) = &self.wrapped_keys
             && files.contains(name)?
         {
             return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() });
         }
-        self.token.run_with_recovery_and_backoff(|call| call.generate(name, kind, &self.profile))
+        self.token.run_and_record_health(|call| call.generate_and_check_key(name, kind, &self.profile))
     }
 
     /// Generates an ML-DSA key: on the token if it can, or else in a file that a key of the token encrypts.
     fn generate_ml_dsa_key(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
         if self.abilities.ml_dsa {
-            return self.generate(name, kind);
+            return self.generate_key_on_token(name, kind);
         }
         let Some(files) = &self.wrapped_keys else { return Err(no_ml_dsa_error()) };
         self.check_name_is_free(name, kind)?;
@@ -163,7 +163,7 @@ impl Pkcs11KeyStore {
 
     /// Fails if the token has a key of any kind with this name, because files and token share their key names.
     fn check_name_is_free(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
-        self.token.run_with_recovery_and_backoff(|call| match call.find_key(name, kind) {
+        self.token.run_and_record_health(|call| match call.get_or_load_key(name, kind) {
             Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
             Ok(_) | Err(AttemptError::Final(_)) => {
                 Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
@@ -173,7 +173,7 @@ impl Pkcs11KeyStore {
     }
 
     fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
-        Ok(self.token.run_with_recovery_and_backoff(|call| call.find_key(name, kind))?.public)
+        Ok(self.token.run_and_record_health(|call| call.get_or_load_key(name, kind))?.public)
     }
 
     /// The wrapped key in memory, or `None` when the key must be looked for on the token.
@@ -191,14 +191,14 @@ impl Pkcs11KeyStore {
         }
     }
 
-    fn sign_pq(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn sign_with_ml_dsa(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         if let Some(key) = self.load_wrapped_key(name, kind)? {
             return key.sign(message).ok_or_else(|| wrong_kind_error(name, kind))?;
         }
-        self.token.run_with_recovery_and_backoff(|call| {
+        self.token.run_and_record_health(|call| {
             Ok(call.session.sign(
                 &self.profile.ml_dsa_signing_mechanism(),
-                call.find_key(name, kind)?.handle,
+                call.get_or_load_key(name, kind)?.handle,
                 message,
             )?)
         })
@@ -218,7 +218,7 @@ fn detect_profile_and_capabilities(
 /// Whether the directory holds keys that this token wrapped before it had ML-DSA. Files restored from another token do not count.
 fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool, KeyStoreError> {
     let wrapper = software_wrapping_key_name()?;
-    match token.run_once(|call| call.find_key(&wrapper, KeyKind::Wrapping)) {
+    match token.run_once(|call| call.get_or_load_key(&wrapper, KeyKind::Wrapping)) {
         Ok(_) => KeyFiles::has_keys_in(directory),
         Err(KeyStoreError::NotFound { .. }) => Ok(false),
         Err(error) => Err(error),
@@ -257,7 +257,7 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        self.generate(name, KeyKind::P384)?;
+        self.generate_key_on_token(name, KeyKind::P384)?;
         self.p384(name)
     }
 
@@ -272,7 +272,7 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        self.generate(name, KeyKind::Wrapping)
+        self.generate_key_on_token(name, KeyKind::Wrapping)
     }
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
@@ -305,23 +305,23 @@ impl KeyStore for Pkcs11KeyStore {
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
         let hash = digest(&SHA384, message);
-        let (public, raw) = self.token.run_with_recovery_and_backoff(|call| {
-            let key = call.find_key(name, KeyKind::P384)?;
+        let (public, raw) = self.token.run_and_record_health(|call| {
+            let key = call.get_or_load_key(name, KeyKind::P384)?;
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
         match public {
-            TokenPublicKey::P384(public) => signature_check::verify_p384(name, &public, message, &raw),
+            TokenPublicKey::P384(public) => signature_check::normalise_and_verify_p384(name, &public, message, &raw),
             _ => Err(wrong_kind_error(name, KeyKind::P384)),
         }
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        let raw = self.sign_pq(name, KeyKind::MlDsa65, message)?;
+        let raw = self.sign_with_ml_dsa(name, KeyKind::MlDsa65, message)?;
         signature_check::verify_ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &raw)
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
-        let raw = self.sign_pq(name, KeyKind::MlDsa87, message)?;
+        let raw = self.sign_with_ml_dsa(name, KeyKind::MlDsa87, message)?;
         signature_check::verify_ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &raw)
     }
 
@@ -331,7 +331,7 @@ impl KeyStore for Pkcs11KeyStore {
 
         // Each method gets a call of its own, because a failure can leave an operation active in the session.
         let wrap = |method: WrapMethod| {
-            self.token.run_with_recovery_and_backoff(|call| {
+            self.token.run_and_record_health(|call| {
                 let wrapped =
                     WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.wrap_and_verify(method, context, secret);
                 wrapped.inspect_err(|fault| is_unsupported.set(fault.is_unsupported()))
@@ -350,7 +350,7 @@ impl KeyStore for Pkcs11KeyStore {
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let wrapped = WrappedSecret::parse(wrapped)?;
         let open = || {
-            self.token.run_with_recovery_and_backoff(|call| {
+            self.token.run_and_record_health(|call| {
                 WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.try_unwrap_secret(context, &wrapped)
             })
         };
@@ -366,6 +366,6 @@ impl KeyStore for Pkcs11KeyStore {
         if let Some(files) = &self.wrapped_keys {
             files.destroy(name)?;
         }
-        self.token.run_with_recovery_and_backoff(|call| call.destroy_key_objects(name))
+        self.token.run_and_record_health(|call| call.destroy_key_objects(name))
     }
 }

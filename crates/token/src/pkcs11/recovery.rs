@@ -38,7 +38,7 @@ impl Token {
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the
     /// store closes for a while. The operation may run several times and must be safe to repeat.
-    pub(crate) fn run_with_recovery_and_backoff<T>(
+    pub(crate) fn run_and_record_health<T>(
         &self,
         operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> Result<T, KeyStoreError> {

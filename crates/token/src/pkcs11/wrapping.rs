@@ -107,7 +107,7 @@ impl<'a> WrappingKey<'a> {
         name: &'a KeyName,
         ecdh_secret: Option<&'a WrappingSecret>,
     ) -> AttemptResult<Self> {
-        Ok(Self { session: call.session, name, key: call.find_key(name, KeyKind::Wrapping)?, ecdh_secret })
+        Ok(Self { session: call.session, name, key: call.get_or_load_key(name, KeyKind::Wrapping)?, ecdh_secret })
     }
 
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.

@@ -48,12 +48,12 @@ pub(super) fn is_standby(response: &Result<StatusResponse, ClientError>) -> bool
     matches!(response, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
 }
 
-pub(super) fn check_store(status: &StatusResponse) -> Option<Finding> {
+pub(super) fn check_disk_fault(status: &StatusResponse) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
     Some(Finding::fail("store", fault.clone(), "publishes wait or are rejected until this is fixed"))
 }
 
-pub(super) fn check_wire_version(status: &StatusResponse) -> Option<Finding> {
+pub(super) fn suggest_wire_version_upgrade(status: &StatusResponse) -> Option<Finding> {
     let WireVersions { in_force, supported, not_ready } = &status.wire_version;
     let can_be_raised = in_force < supported && not_ready.is_empty();
     if !can_be_raised {
@@ -125,7 +125,7 @@ pub(super) fn check_disk_space(config: &Config) -> Finding {
     }
 }
 
-pub(super) fn check_fence(config: &Config) -> Finding {
+pub(super) fn check_fence_location(config: &Config) -> Finding {
     let device = |path: &Path| std::fs::metadata(find_existing_ancestor(path)).map(|found| found.dev()).ok();
     let fence = config.hub.fence_dir();
     if device(&fence).is_some() && device(&fence) != device(&config.hub.database_dir()) {

@@ -47,10 +47,10 @@ pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<F
     // Check this hub's own standing in the roster (the signed member list) that is in force.
     let roster = chain.effective();
     findings.push(check_hub_status(data_dir, &roster));
-    findings.extend(check_reachability(data_dir, &roster, networks));
+    findings.extend(check_peer_endpoint_networks(data_dir, &roster, networks));
     findings.extend(check_suspension(data_dir, &chain, now));
     findings.extend(check_emergency_stops(data_dir));
-    findings.extend(check_certificate(data_dir, &roster));
+    findings.extend(check_certificate_in_roster(data_dir, &roster));
     findings
 }
 
@@ -83,7 +83,7 @@ fn check_hub_status(home: &DataDir, roster: &VerifiedRoster) -> Finding {
 }
 
 /// Warns about hubs that this hub cannot dial, because none of their endpoints is on one of its `networks`.
-fn check_reachability(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
+fn check_peer_endpoint_networks(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
     let me = home.load_manifest().ok()?.value().hub;
     let is_out_of_reach = |hub: &&HubEntry| hub.id != me && select(&hub.endpoints, networks).is_empty();
     let hubs: Vec<&str> = roster.active_hubs().filter(is_out_of_reach).map(|hub| hub.domain.as_str()).collect();
@@ -124,7 +124,7 @@ fn check_emergency_stops(home: &DataDir) -> Option<Finding> {
     (!messages.is_empty()).then(|| Finding::warn("brake", messages.join("; "), REMEDY))
 }
 
-fn check_certificate(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
+fn check_certificate_in_roster(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
     const RENEW: &str = "`cresset renew --certificate-only`, and `cresset enrol finish` with what the officers issue";
     let certificates = match home.load_certificates() {
         Ok(certificates) => certificates,

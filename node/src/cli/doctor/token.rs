@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, authentication_keys, tls_keys};
+use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, load_authentication_keys, load_tls_keys};
 use cresset_hub::log::log_keys::{find_signing_periods, names_for_period};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
@@ -23,7 +23,7 @@ const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
 /// Logs in to the hub's key store, and tries out its keys. Stops early if the login fails or a key is missing.
-pub(super) fn check_token(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
+pub(super) fn check_key_store(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
     let (location, mut findings) = match &config.hub.keys {
         KeyStoreConfig::File(file) => (format!("key files in {}", file.directory.display()), Vec::new()),
         KeyStoreConfig::Pkcs11(token) => (format!("token with {}", token.token), diagnose_token(token)),
@@ -85,10 +85,10 @@ fn list_former_token_uses(
     former: &dyn KeyStore,
 ) -> Result<Vec<&'static str>, KeyStoreError> {
     let mut needed = Vec::new();
-    if !tls_keys(former)?.is_empty() {
+    if !load_tls_keys(former)?.is_empty() {
         needed.push("the TLS key");
     }
-    if !authentication_keys(former)?.is_empty() {
+    if !load_authentication_keys(former)?.is_empty() {
         needed.push("the authentication key");
     }
     if has_log_keys(data_dir, former)? {
@@ -147,8 +147,8 @@ fn list_missing_keys(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -
     // Use 32 bytes, because some tokens wrap only key-sized secrets.
     let wrap = keys.wrap(&names.wrapping, PROBE, &[0; 32]).map(|_| ());
     let results = [
-        ("tls", require_any_key(tls_keys(keys), &names.tls)),
-        ("auth", require_any_key(authentication_keys(keys), &names.authentication)),
+        ("tls", require_any_key(load_tls_keys(keys), &names.tls)),
+        ("auth", require_any_key(load_authentication_keys(keys), &names.authentication)),
         ("log", check_log_keys(keys, home)),
         ("wrap", wrap),
     ];
@@ -185,7 +185,7 @@ fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreErr
 
 /// Times a signature over a probe message. Uses the authentication key, because log keys must sign only checkpoints.
 fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
-    let held = authentication_keys(keys).unwrap_or_default();
+    let held = load_authentication_keys(keys).unwrap_or_default();
     let name = held.first().map_or(&names.authentication, |(name, _)| name);
     let start = Instant::now();
     if let Err(error) = keys.sign_ml_dsa_65(name, PROBE) {

@@ -23,20 +23,20 @@ struct RecoveryKeyReport {
 
 /// The recovery key for a request, and whether the file at `path` has it. A repeated request keeps the key, because the officers may
 /// approve either request.
-pub(super) fn choose_recovery_key(
+pub(super) fn find_or_create_recovery_key(
     home: &DataDir,
     path: &Path,
     replace: bool,
     now: UnixSeconds,
 ) -> Result<(EncryptionPublicKey, bool), NodeError> {
-    if let Some(key) = find_listed_key(home, now)? {
+    if let Some(key) = find_roster_recovery_key(home, now)? {
         return if replace { Err(NodeError::RecoveryKeyKept("the roster lists it already")) } else { Ok((key, false)) };
     }
     if replace && path.exists() {
         return Err(NodeError::RecoveryKeyKept("--recovery-key-out names an existing file; choose a new path"));
     }
 
-    match home.requested_recovery_key()? {
+    match home.load_requested_recovery_key()? {
         Some(key) if !replace && path.exists() => verify_recovery_file(path, &key).map(|()| (key, true)),
         Some(key) if !replace => Ok((key, false)),
         _ => Ok((recovery::read_or_create(path).map_err(EnrolError::from)?.public().clone(), true)),
@@ -46,7 +46,7 @@ pub(super) fn choose_recovery_key(
 /// `cresset enrol check-recovery-key`.
 pub(super) fn check_recovery_key(config: &Config, path: &Path, output: Output) -> NodeCommandResult {
     let home = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
-    let key = find_listed_key(&home, system_clock()())?.ok_or(NodeError::NotEnrolled)?;
+    let key = find_roster_recovery_key(&home, system_clock()())?.ok_or(NodeError::NotEnrolled)?;
     verify_recovery_file(path, &key)?;
     Ok(output.print_success(&RecoveryKeyReport { fingerprint: fingerprint(&key) }, |report| {
         format!("The file has the recovery key that the roster lists: {}\n", report.fingerprint)
@@ -63,7 +63,7 @@ fn verify_recovery_file(path: &Path, expected: &EncryptionPublicKey) -> Result<(
 }
 
 /// The key that the roster lists for this hub; `None` before enrolment.
-fn find_listed_key(home: &DataDir, now: UnixSeconds) -> Result<Option<EncryptionPublicKey>, DataDirError> {
+fn find_roster_recovery_key(home: &DataDir, now: UnixSeconds) -> Result<Option<EncryptionPublicKey>, DataDirError> {
     let roster = match home.load_roster_chain(now, &Verifier) {
         Err(DataDirError::Missing { .. }) => return Ok(None),
         chain => chain?.effective(),

@@ -7,7 +7,7 @@ use clap::Args;
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, designation_evidence, parse_country};
+use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, build_designation_evidence, parse_country};
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
@@ -94,7 +94,7 @@ pub(super) fn create_keys_and_enrolment_request(
 
     // With `--consortium`, set up the data directory here. Otherwise `cresset init` must have done so.
     if let Some(text) = &arguments.consortium {
-        init::create_data_dir(config, &init::parse_consortium_id(text)?)?;
+        init::create_data_dir(config, &init::parse_or_load_consortium_id(text)?)?;
     }
     let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
     let consortium = require_consortium(&data_dir)?;
@@ -106,18 +106,18 @@ pub(super) fn create_keys_and_enrolment_request(
     let country = parse_country(&arguments.country)?;
 
     // The request refers to the document in which the Member State designates this hub.
-    let designation = designation_evidence(&files::read_file_or_stdin(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
+    let designation = build_designation_evidence(&files::read_file_or_stdin(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
     let roster = read_founding_roster(arguments, &consortium, now)?;
 
     // Open the key device (token). `is_in_file` says whether the chosen recovery key is in the file at hand.
     let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
     let (recovery_key, is_in_file) =
-        recovery_key::choose_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
+        recovery_key::find_or_create_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
 
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
     let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
-    let (request, checked) = requests::build_enrolment_request(&data_dir, &*keys, params, now)?;
+    let (request, checked) = requests::ensure_keys_and_build_request(&data_dir, &*keys, params, now)?;
 
     // If a member list (roster) was given and lacks this hub, check now that the request would fit into it.
     if let Some(roster) = roster
@@ -129,7 +129,7 @@ pub(super) fn create_keys_and_enrolment_request(
     // Add the hub's keys and identity to the recovery file. Skip this if the roster already lists the recovery key,
     // or if a repeated request keeps a key whose file is not at hand.
     if is_in_file {
-        complete_recovery_file(&data_dir, &*keys, &arguments.recovery_key_out)?;
+        append_keys_to_recovery_file(&data_dir, &*keys, &arguments.recovery_key_out)?;
         data_dir.set_requested_recovery_key(&checked.body().recovery_key)?;
     }
 
@@ -186,7 +186,7 @@ fn open_or_initialise_token(
 }
 
 /// Adds the encryption keys, the log's manifest and any software keys to the recovery file at `path`.
-fn complete_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &Path) -> Result<(), NodeError> {
+fn append_keys_to_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &Path) -> Result<(), NodeError> {
     let encryption_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
     let software_keys = data_dir.software_keys().take_snapshot(system_clock()())?;
     recovery::append_missing_parts(path, &encryption_keys, &data_dir.load_manifest()?, software_keys.as_ref())
@@ -209,7 +209,7 @@ fn format_report(report: &EnrolRequestReport) -> String {
     let mut table = Table::new(2);
     table.add_row(["request", &report.request]);
     table.add_row(["digest", &report.digest]);
-    table.add_row(["country", &cresset_cli::country::describe(&report.country)]);
+    table.add_row(["country", &cresset_cli::country::describe_code(&report.country)]);
     table.add_row(["hub id", &report.hub]);
     table.add_row(["log", &format!("{} ({})", report.log, report.log_id)]);
     table.add_row(["consortium", &report.consortium]);

@@ -41,7 +41,7 @@ pub(super) async fn serve_replica_until_signal(
     signals: &mut Signals,
 ) -> Result<Option<Config>, NodeError> {
     // Such a process is pointless without a shared database and an address to listen on.
-    let postgres = storage::postgres_if_selected(&config.hub)?.ok_or(StorageError::NoGateway)?;
+    let postgres = storage::configure_postgres_if_selected(&config.hub)?.ok_or(StorageError::NoGateway)?;
     if config.national.listen.is_none() {
         return Err(StorageError::NoGateway.into());
     }
@@ -88,7 +88,7 @@ fn start_https_servers(
     let folder = view.https_certificate_directory(config);
     let listener =
         Listener::open(&config.national, folder.clone(), domain, hub.now())?.ok_or(StorageError::NoGateway)?;
-    let console = cresset_console::server::bind(&config.console, folder, domain, hub.now())?;
+    let console = cresset_console::server::bind_listener(&config.console, folder, domain, hub.now())?;
 
     let mut servers = JoinSet::new();
     tracing::info!(address = %listener.address(), "the gateway process runs");
@@ -101,7 +101,7 @@ fn start_https_servers(
         && !config.console.is_plain_http()
     {
         let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
-        servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
+        servers.spawn_boxed(console.serve(forwarding::build_forwarding_router(writer), handle.clone()));
     }
     Ok(servers)
 }
@@ -147,14 +147,14 @@ impl ReplicaViewFactory {
             view.refresh_until_outdated().await;
 
             // The roster or the keys have changed.
-            let (next, next_routes) = self.reopen().await;
+            let (next, next_routes) = self.reopen_with_retry().await;
             drop(routes.send_replace(next_routes));
             view = next;
         }
     }
 
     /// Opens a new view, and retries after any error.
-    async fn reopen(&self) -> (Arc<ReplicaView>, Router) {
+    async fn reopen_with_retry(&self) -> (Arc<ReplicaView>, Router) {
         loop {
             match self.open().await {
                 Ok(opened) => return opened,
@@ -174,7 +174,7 @@ impl ReplicaViewFactory {
             let routes = features.build_router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
             let scopes = RouteScopes::from_openapi(&Features::describe_api());
             let writer = WriterClient::new(&features.context.storage, NATIONAL);
-            let routes = forwarding::forward_writes(routes, scopes, &features.all, view.clone(), writer);
+            let routes = forwarding::add_write_forwarding_layer(routes, scopes, &features.all, view.clone(), writer);
             Ok((view, routes))
         };
         cresset_tasks::spawn_blocking(open).await.map_err(|error| NodeError::Runtime(error.into()))?

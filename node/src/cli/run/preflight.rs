@@ -17,16 +17,16 @@ pub(in crate::cli) fn check_startable(config: &Config) -> Result<(), NodeError> 
     config.load_detectors()?;
     config.load_quality_checks()?;
     config.build_timestamp_client()?;
-    config.hub.network.routing().map_err(ConfigError::from)?;
-    check_addresses(config)?;
-    config.check_same_provider()?;
+    config.hub.network.build_routing().map_err(ConfigError::from)?;
+    check_port_conflicts(config)?;
+    config.check_same_oidc_provider()?;
     config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     config.national.taxonomies.as_deref().map(MispGateway::check_taxonomies).transpose()?;
     cresset_console::server::check_config(&config.console)?;
     Ok(Listener::check_config(&config.national)?)
 }
 
-fn check_addresses(config: &Config) -> Result<(), ConfigError> {
+fn check_port_conflicts(config: &Config) -> Result<(), ConfigError> {
     let mut taken: Vec<(&'static str, SocketAddr)> =
         config.hub.network.listen.iter().map(|address| ("network", *address)).collect();
     let listeners = [

@@ -45,7 +45,7 @@ pub(super) fn start_servers(
 
     // Features keep extracts of each object, such as its lines in a block list. Prepare the one job that keeps them
     // all current; it is spawned below.
-    let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
+    let extractors = features.all.iter().flat_map(|feature| feature.extractors()).collect();
     let extracting = features.context.access.clone().keep_extracts_updated(extractors);
 
     // Tell monitoring that this process is now the active one.
@@ -105,7 +105,7 @@ impl ServerTasks {
         authority: Option<AuthorityClient>,
     ) {
         if let Some(console) = console {
-            self.running.spawn_boxed(console.run(self.stop.clone()).map(Ok));
+            self.running.spawn_boxed(console.serve_until_stopped(self.stop.clone()).map(Ok));
         }
         for feature in &features.all {
             self.spawn_feature(node, feature.clone());
@@ -120,7 +120,7 @@ impl ServerTasks {
 
     fn spawn_feature(&mut self, node: &Node, feature: Arc<dyn HubFeature>) {
         node.control.status.targets.register(&feature);
-        self.running.spawn_boxed(feature.run(self.stop.clone()).map(Ok));
+        self.running.spawn_boxed(feature.run_background_work(self.stop.clone()).map(Ok));
     }
 
     fn spawn_until_stopped(&mut self, work: BoxFuture<'static, ()>) {
@@ -161,10 +161,10 @@ pub(super) struct WriterFrontends {
 pub(super) fn open_writer_frontends(config: &Config, node: &Node) -> Result<WriterFrontends, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
-    let features = Features::open(node, accounts, folder.clone(), config, config.misp_and_feed_connector_configs())?;
+    let features = Features::open(node, accounts, folder.clone(), config, config.collect_misp_connector_configs())?;
 
     let subjects = node.services.subjects.with_gateways(features.data.clone());
-    debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
+    debug_assert_eq!(subjects.list_datasets_without_gateway(), [], "add their features to `Features::data`");
     // Not fatal, because a hub must start even on a full disk.
     if let Err(error) = cresset_tasks::block_in_place(|| subjects.erase_restored_items()) {
         tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");

@@ -57,7 +57,7 @@ fn load_and_validate_config(file: &Path, current: &Config, domain: &str) -> Resu
     preflight::check_startable(&config)?;
 
     // A self-signed certificate stored in PostgreSQL needs no check, because nobody edits it.
-    if storage::postgres_if_selected(&config.hub)?.is_none() && uses_self_signed_certificate(&config) {
+    if storage::configure_postgres_if_selected(&config.hub)?.is_none() && uses_self_signed_certificate(&config) {
         // Test on another address, because the running node is still bound to the configured one.
         let probe =
             GatewayConfig { listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))), ..GatewayConfig::default() };

@@ -44,13 +44,13 @@ pub(super) async fn wait_for_lease(
     cause: StandbyCause,
 ) -> Result<StorageBackend, NodeError> {
     // An embedded database is not shared, and needs no lease.
-    let Some(postgres) = storage::postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
+    let Some(postgres) = storage::configure_postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
 
     // Prepare a server that answers operators' commands with a "standby" error. It is started only if we have
     // to wait, and the guard stops it when this function returns.
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
-    let mut refusal_server = Some(refuse_requests(control, role.subscribe(), stop)?);
+    let mut refusal_server = Some(build_standby_control_server(control, role.subscribe(), stop)?);
 
     let mut standby = Standby { config, role, is_verified: cause == StandbyCause::LostLease, last_logged: None };
     loop {
@@ -143,14 +143,14 @@ fn try_become_writer(
     config: &HubConfig,
     is_verified: bool,
 ) -> Result<Option<StorageBackend>, StorageError> {
-    match storage::try_acquire_writer(postgres, config)? {
+    match storage::try_acquire_lease_and_initialise(postgres, config)? {
         Some(backend) if !files::has_hub_manifest(config, &backend)? => Err(StorageError::NoHub),
         // Verify the standby's setup now, rather than failing during a failover.
         None if !is_verified => {
             let database = storage::open_for_reading(config)?;
             files::require_same_hub(config, &database)?;
             if database.postgres_files().is_some() {
-                files::write_marker(config)?;
+                files::write_migration_marker(config)?;
             }
             Ok(None)
         }
@@ -159,7 +159,7 @@ fn try_become_writer(
 }
 
 /// Rejects control requests with a "standby" error until `stop`. The socket stays open for use after a takeover.
-fn refuse_requests(
+fn build_standby_control_server(
     control: &UnixListener,
     role: watch::Receiver<ProcessRole>,
     stop: CancellationToken,

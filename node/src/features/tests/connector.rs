@@ -104,7 +104,7 @@ fn routes(content: Shared) -> Router {
         }
         content.taken.push(event.clone());
         let uuid = event["Event"]["uuid"].as_str().unwrap().to_owned();
-        match misp::add_event(event["Event"].clone(), content.role) {
+        match misp::validate_and_sanitise_event(event["Event"].clone(), content.role) {
             Ok(stored) => drop(content.events.insert(uuid, json!({ "Event": stored }).to_string())),
             Err(errors) => return (StatusCode::FORBIDDEN, Json(json!({ "errors": errors }))).into_response(),
         }

@@ -10,7 +10,7 @@ use crate::archive::BranchNo;
 use crate::environment::SimEnvironment;
 use crate::event::{PathRequest, SimMessage};
 use crate::founding::HubNo;
-use crate::heartbeat::public_entry;
+use crate::heartbeat::build_public_entry;
 use crate::observation::HubObservation;
 
 impl Hub {
@@ -26,10 +26,10 @@ impl Hub {
     }
 
     /// Writes an EVIDENCE leaf, unless the log has it or it is on its way.
-    pub(super) fn append_evidence(&mut self, environment: &SimEnvironment, share: EvidenceShare) {
+    pub(super) fn append_evidence_if_new(&mut self, environment: &SimEnvironment, share: EvidenceShare) {
         let share = PublicShare::Evidence(Box::new(share));
         if !self.has_evidence_leaf(environment, &share.to_bytes()) {
-            let entry = public_entry(self.no, self.wall_clock(), &share, Binding([0; 32]), &mut self.random);
+            let entry = build_public_entry(self.no, self.wall_clock(), &share, Binding([0; 32]), &mut self.random);
             self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
                 writer.append(context, vec![entry], true, None, actions);
             });
@@ -44,11 +44,11 @@ impl Hub {
             let same = root == Some(request.root);
             same.then(|| LeafPath::of(&volume, request.index, request.size).ok())?
         });
-        self.send(environment, to, SimMessage::Path(Box::new((request.log, request.index, path))));
+        self.send_possibly_tampered_message(environment, to, SimMessage::Path(Box::new((request.log, request.index, path))));
     }
 
     fn has_evidence_leaf(&self, environment: &SimEnvironment, share: &[u8]) -> bool {
-        let own = self.disk.own.read();
+        let own = self.disk.own.latest_value();
         let archive = environment.read_archive(self.no);
         let waiting = own.pending.iter().map(|pending| &pending.entries);
         let waiting =

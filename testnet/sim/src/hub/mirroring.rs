@@ -35,9 +35,9 @@ impl Hub {
 
             // Comparing the heads of all logs, and fetching the signed notes of those that differ.
             SimMessage::AskHeads(digest) => self.serve_heads(environment, from, &digest),
-            SimMessage::Heads(answer) => self.handle_heads(environment, from, *answer),
+            SimMessage::Heads(answer) => self.continue_heads_comparison(environment, from, *answer),
             SimMessage::AskNotes(wanted) => self.serve_notes(environment, from, &wanted),
-            SimMessage::Notes(notes) => self.handle_notes(environment, from, &notes),
+            SimMessage::Notes(notes) => self.pass_notes_to_sync_engine(environment, from, &notes),
 
             // Finding the entry at which two histories of a log diverge. A malicious hub may refuse to help.
             SimMessage::AskPath(request) if !self.is_withholding() => {
@@ -54,7 +54,7 @@ impl Hub {
 
             // The start-up check: before it signs, a hub asks how much of its own log the peers hold.
             SimMessage::AskCheckpoint => self.serve_checkpoint(environment, from),
-            SimMessage::Checkpoint(Some(head)) => self.handle_own_head(environment, peer, head.signed.clone()),
+            SimMessage::Checkpoint(Some(head)) => self.check_and_report_own_head(environment, peer, head.signed.clone()),
             SimMessage::Checkpoint(None) => {
                 self.notify_writers(environment, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
             }
@@ -72,7 +72,7 @@ impl Hub {
     /// Passes a gossip message to the sync engine, unless it has arrived before.
     fn handle_gossip(&mut self, environment: &SimEnvironment, from: HubNo, message: &Arc<Gossip>) {
         if self.card.mark_seen(from, message) {
-            let input = message.to_sync_input(from, &environment.directory);
+            let input = message.verify_and_build_sync_input(from, &environment.directory);
             self.step_sync_engine(environment, input, Some(message));
         }
     }
@@ -81,15 +81,15 @@ impl Hub {
     fn serve_heads(&mut self, environment: &SimEnvironment, to: HubNo, digest: &HeadRangeDigest) {
         if !self.is_withholding() {
             let answer = self.holdings.answer_comparison_request(digest);
-            self.send(environment, to, SimMessage::Heads(Box::new(answer)));
+            self.send_possibly_tampered_message(environment, to, SimMessage::Heads(Box::new(answer)));
         }
     }
 
     /// Continues a comparison of heads, and passes those that are new to the sync engine.
-    fn handle_heads(&mut self, environment: &SimEnvironment, from: HubNo, answer: HeadsComparison) {
-        let follow_up = self.holdings.follow_up(answer);
+    fn continue_heads_comparison(&mut self, environment: &SimEnvironment, from: HubNo, answer: HeadsComparison) {
+        let follow_up = self.holdings.follow_up_comparison(answer);
         for question in follow_up.questions {
-            self.send(environment, from, SimMessage::AskHeads(Box::new(question)));
+            self.send_possibly_tampered_message(environment, from, SimMessage::AskHeads(Box::new(question)));
         }
         if !follow_up.news.is_empty() {
             self.notify_sync_engine(environment, SyncEngineInput::Heads { from: from.id(), heads: follow_up.news });
@@ -99,11 +99,11 @@ impl Hub {
     /// Sends those of the wanted signed notes that this hub has.
     fn serve_notes(&mut self, environment: &SimEnvironment, to: HubNo, wanted: &[WantedNote]) {
         let notes = wanted.iter().filter_map(|wanted| self.find_wanted_note(environment, wanted)).collect();
-        self.send(environment, to, SimMessage::Notes(notes));
+        self.send_possibly_tampered_message(environment, to, SimMessage::Notes(notes));
     }
 
     /// Passes signed notes to the sync engine.
-    fn handle_notes(&mut self, environment: &SimEnvironment, from: HubNo, notes: &[(HubNo, Arc<ReleasedHead>)]) {
+    fn pass_notes_to_sync_engine(&mut self, environment: &SimEnvironment, from: HubNo, notes: &[(HubNo, Arc<ReleasedHead>)]) {
         let notes = notes.iter().map(|(log, head)| (log.log_id(), head.note.clone())).collect();
         self.notify_sync_engine(environment, SyncEngineInput::Notes { from: from.id(), notes });
     }
@@ -112,8 +112,8 @@ impl Hub {
     fn serve_checkpoint(&mut self, environment: &SimEnvironment, to: HubNo) {
         let mirror = self.disk.mirrors[to.index()];
         let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.claimed_mirror_size(mirror.head));
-        let head = environment.read_archive(to).head(mirror.branch, size);
-        self.send(environment, to, SimMessage::Checkpoint(head));
+        let head = environment.read_archive(to).find_released_head(mirror.branch, size);
+        self.send_possibly_tampered_message(environment, to, SimMessage::Checkpoint(head));
     }
 
     /// Passes entries of the hub's own log to its recovery, and those of any other to the sync engine.
@@ -174,21 +174,21 @@ impl Hub {
             // Requests become messages to the peer: for its logs' latest states (heads), the signatures on those
             // (notes), or the entries themselves.
             SyncEngineOutput::AskHeads(peer) => {
-                self.ask_checkpoint(environment, HubNo::from_hub_id(&peer));
-                let question = self.holdings.digest();
-                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskHeads(Box::new(question)));
+                self.request_checkpoint_if_signing_blocked(environment, HubNo::from_hub_id(&peer));
+                let question = self.holdings.refresh_digest();
+                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskHeads(Box::new(question)));
             }
             SyncEngineOutput::AskNotes { peer, wanted } => {
-                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskNotes(wanted.into()));
+                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskNotes(wanted.into()));
             }
             SyncEngineOutput::Fetch { peer, log, from, to, head } => {
                 let request = EntriesRequest { log: HubNo::from_log_id(&log), from, to, head };
-                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
+                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
             }
 
             // Verified data goes to our copy of that log, or to the writer if it is about our own log.
             SyncEngineOutput::Commit(commit) => self.commit_to_mirror(environment, &commit),
-            SyncEngineOutput::OwnHead { from, head, .. } => self.handle_own_head(environment, from, *head),
+            SyncEngineOutput::OwnHead { from, head, .. } => self.check_and_report_own_head(environment, from, *head),
 
             // Misbehaviour is reported. For a fork (two signed histories of one log), find where they diverge, then
             // store and publish the evidence.
@@ -197,10 +197,10 @@ impl Hub {
             }
             SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                 let request = PathRequest { log: HubNo::from_log_id(&log), index, size, root };
-                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskPath(Box::new(request)));
+                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskPath(Box::new(request)));
             }
             SyncEngineOutput::Convicted { at, evidence } => self.store_evidence(at, *evidence),
-            SyncEngineOutput::Testify(evidence) => self.append_evidence(environment, *evidence),
+            SyncEngineOutput::Testify(evidence) => self.append_evidence_if_new(environment, *evidence),
         }
     }
 
@@ -220,7 +220,7 @@ impl Hub {
         drop(archive);
 
         self.advance_mirror(log, branch, commit);
-        self.notify_heartbeat(environment, commit);
+        self.notify_heartbeat_if_noteworthy(environment, commit);
     }
 
     /// Moves the mirror of `log` to the end of `commit`, and advertises its head.
@@ -240,7 +240,7 @@ impl Hub {
     }
 
     /// Tells the heartbeat if `commit` has leaves that it must confirm.
-    fn notify_heartbeat(&mut self, environment: &SimEnvironment, commit: &MirrorCommit) {
+    fn notify_heartbeat_if_noteworthy(&mut self, environment: &SimEnvironment, commit: &MirrorCommit) {
         // A HEADS leaf must not trigger another one, or hubs would confirm each other for ever.
         let is_noteworthy = |entry: &CheckedEntry| {
             entry.leaf().kind != LeafKind::Heads || environment.injected_bug == Some(InjectedBug::Heads)
@@ -254,12 +254,12 @@ impl Hub {
     }
 
     /// Asks a peer for its checkpoint of this hub's log, if a start-up check is still running.
-    pub(super) fn ask_checkpoint(&mut self, environment: &SimEnvironment, peer: HubNo) {
+    pub(super) fn request_checkpoint_if_signing_blocked(&mut self, environment: &SimEnvironment, peer: HubNo) {
         let opens = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(LogWriter::is_signing_allowed);
         let node_waits = self.node.as_ref().is_some_and(|node| !opens(&node.writer));
         if node_waits || self.twin.as_ref().is_some_and(|twin| !opens(&twin.writer)) {
             self.asked_at = self.now;
-            self.send(environment, peer, SimMessage::AskCheckpoint);
+            self.send_possibly_tampered_message(environment, peer, SimMessage::AskCheckpoint);
         }
     }
 
@@ -268,7 +268,7 @@ impl Hub {
         let peers = self.card.peers();
         if self.now >= self.asked_at + ANSWER_MS && !peers.is_empty() {
             self.notify_writers(environment, &WriterInput::PeersAsked);
-            peers.into_iter().for_each(|peer| self.ask_checkpoint(environment, peer));
+            peers.into_iter().for_each(|peer| self.request_checkpoint_if_signing_blocked(environment, peer));
         }
     }
 
@@ -308,7 +308,7 @@ impl Hub {
             return None;
         }
 
-        let head = environment.read_archive(log).head(branch, size)?;
+        let head = environment.read_archive(log).find_released_head(branch, size)?;
         Some((log, head))
     }
 
@@ -325,7 +325,7 @@ impl Hub {
     /// The newest head signed by either writer, since peers can reach both.
     fn newest_signed_head(&self) -> Option<Head> {
         let processes = [Some(&self.disk.own), self.twin.as_ref().map(|twin| &twin.own)];
-        processes.into_iter().flatten().filter_map(|own| own.read().signed).max()
+        processes.into_iter().flatten().filter_map(|own| own.latest_value().signed).max()
     }
 
     fn is_withholding(&self) -> bool {
@@ -346,20 +346,20 @@ impl Hub {
             let range = request.from.0..request.to.0;
             let packages = environment.read_archive(request.log).encode_packages(branch, range, request.head);
             for bytes in packages {
-                self.send(environment, to, SimMessage::Package(Box::new((request.log, bytes))));
+                self.send_possibly_tampered_message(environment, to, SimMessage::Package(Box::new((request.log, bytes))));
             }
         }
-        self.send(environment, to, SimMessage::EntriesEnd(request.log));
+        self.send_possibly_tampered_message(environment, to, SimMessage::EntriesEnd(request.log));
     }
 
     /// Compares a head of the own log with the disk, as the node does, and tells the gate.
-    fn handle_own_head(&mut self, environment: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
+    fn check_and_report_own_head(&mut self, environment: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
         let reported = Head { size: head.checkpoint.size, root: head.checkpoint.root };
         self.reported_heads.insert(HubNo::from_hub_id(&from), head);
-        let own = self.disk.own.read();
+        let own = self.disk.own.latest_value();
         let signed = own.signed.map_or(0, |head| head.size.0);
         let prefix = (reported.size.0 <= signed)
-            .then(|| environment.read_archive(self.no).frontier(BranchNo::default(), reported.size.0));
+            .then(|| environment.read_archive(self.no).compute_frontier(BranchNo::default(), reported.size.0));
         let view = match prefix {
             Some(prefix) if prefix.root() != reported.root => PeerHeadReport::Contradicts(reported),
             _ => PeerHeadReport::Head(reported),
@@ -394,7 +394,7 @@ pub(super) struct StoredLogView<'a> {
 
 impl<'a> StoredLogsView<'a> {
     fn new(environment: &'a SimEnvironment, no: HubNo, disk: &'a Disk) -> Self {
-        let own = disk.own.read().signed.map_or(0, |head| head.size.0);
+        let own = disk.own.latest_value().signed.map_or(0, |head| head.size.0);
         Self { environment, no, own, mirrors: &disk.mirrors }
     }
 

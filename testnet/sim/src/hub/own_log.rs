@@ -30,17 +30,17 @@ impl Hub {
     }
 
     /// Starts a second process on a copy of the database. It finds the same fence.
-    pub(crate) fn start_twin(&mut self, environment: &SimEnvironment) {
-        let own = JournaledValue::new(self.disk.own.read().clone());
+    pub(crate) fn start_duplicate_writer(&mut self, environment: &SimEnvironment) {
+        let own = JournaledValue::new(self.disk.own.latest_value().clone());
         self.twin = Some(DuplicateWriter { own, writer: None });
         self.record_observation(HubObservation::TwinStarted);
         self.start_writer_instance(environment, WriterInstance::Twin);
     }
 
     /// Ends the second process. What it had accepted and not signed goes into the node's durable queue.
-    pub(crate) fn stop_twin(&mut self) {
+    pub(crate) fn stop_duplicate_writer_and_requeue(&mut self) {
         let Some(twin) = self.twin.take() else { return };
-        let left: Vec<QueuedLeaves> = unsigned_appends(twin.own.read()).collect();
+        let left: Vec<QueuedLeaves> = list_unsigned_appends(twin.own.latest_value()).collect();
         self.disk.own.apply_unsynced_change(|own| left.into_iter().for_each(|queued| enqueue(own, queued)));
         self.disk.own.sync();
         self.record_observation(HubObservation::TwinStopped);
@@ -50,7 +50,7 @@ impl Hub {
     pub(crate) fn is_idle_and_can_sign(&self) -> bool {
         let writer =
             |writer: &Option<LogWriter>| writer.as_ref().is_some_and(|w| w.is_signing_allowed() && w.is_idle());
-        let queue_is_empty = self.disk.own.read().queue.is_empty();
+        let queue_is_empty = self.disk.own.latest_value().queue.is_empty();
         queue_is_empty && self.node.as_ref().is_some_and(|node| node.recovery.is_none() && writer(&node.writer))
     }
 
@@ -61,7 +61,7 @@ impl Hub {
     }
 
     /// Extends the start-up check to all hubs if it is still waiting after the time in which a valid fence would have passed it.
-    pub(super) fn widen_startup_check(&mut self) {
+    pub(super) fn widen_startup_check_if_overdue(&mut self) {
         let now = self.now;
         let Some(node) = self.node.as_mut().filter(|node| !node.asks_everybody) else { return };
         if node.writer.as_ref().is_some_and(|writer| writer.is_startup_check_overdue(now)) {
@@ -71,7 +71,7 @@ impl Hub {
     }
 
     /// Whether the second process has nothing left to do, or may do nothing.
-    pub(crate) fn twin_is_idle(&self) -> bool {
+    pub(crate) fn is_duplicate_idle_or_blocked(&self) -> bool {
         let writer = self.twin.as_ref().and_then(|twin| twin.writer.as_ref());
         writer.is_none_or(|writer| writer.is_idle() || !writer.is_signing_allowed())
     }
@@ -88,7 +88,7 @@ impl Hub {
         // Frozen logs are no longer confirmed.
         let engine = &node.engine;
         let heads = list_complete_mirror_heads(&self.disk.mirrors).filter(|head| engine.frozen_at(&head.log).is_none());
-        let Some((entry, beat)) = node.heartbeat.build_next_leaf(no, now, heads, &mut self.random) else { return };
+        let Some((entry, beat)) = node.heartbeat.begin_next_due_leaf(no, now, heads, &mut self.random) else { return };
 
         self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
             writer.append(context, vec![entry], false, Some(beat), actions);
@@ -137,7 +137,7 @@ impl Hub {
         let no = self.no;
         let now = self.now;
         if let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) {
-            recovery.apply_package(no, bytes, now);
+            recovery.append_package_if_valid(no, bytes, now);
         }
     }
 
@@ -145,17 +145,17 @@ impl Hub {
     pub(super) fn handle_recovery_response_end(&mut self, environment: &SimEnvironment, from: HubNo) {
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(Recovery::has_progressed) {
-            self.request_missing_entries(environment, from);
+            self.continue_or_finish_recovery(environment, from);
         }
     }
 
     /// Asks a peer for what is still missing of the own log, or finishes the recovery if nothing is.
-    fn request_missing_entries(&mut self, environment: &SimEnvironment, from: HubNo) {
+    fn continue_or_finish_recovery(&mut self, environment: &SimEnvironment, from: HubNo) {
         let no = self.no;
         let now = self.now;
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) else { return };
-        match recovery.next_request(no, now) {
-            Some(request) => self.send(environment, from, SimMessage::AskEntries(Box::new(request))),
+        match recovery.begin_next_request(no, now) {
+            Some(request) => self.send_possibly_tampered_message(environment, from, SimMessage::AskEntries(Box::new(request))),
             None => self.finish_recovery(environment),
         }
     }
@@ -168,13 +168,13 @@ impl Hub {
             let peers = self.card.peers();
             if !peers.is_empty() {
                 let peer = *self.random.pick(&peers);
-                self.request_missing_entries(environment, peer);
+                self.continue_or_finish_recovery(environment, peer);
             }
         }
     }
 
     fn start_writer_instance(&mut self, environment: &SimEnvironment, instance: WriterInstance) {
-        let boot = self.next_boot();
+        let boot = self.allocate_boot_number();
         let mut actions = Vec::new();
         let mut writer = None;
         self.with_writer_context(environment, instance, |context| {
@@ -237,14 +237,14 @@ impl Hub {
     ) {
         for act in actions {
             match act {
-                SimWriterAction::At(at, event) => self.schedule(at, event),
-                SimWriterAction::Announce(announced) => self.announce(environment, &announced),
+                SimWriterAction::At(at, event) => self.schedule_event(at, event),
+                SimWriterAction::Announce(announced) => self.announce_flush_to_peers(environment, &announced),
                 SimWriterAction::Beat { beat, written } => self.handle_heartbeat_outcome(beat, written),
                 SimWriterAction::AskPeers => self.request_checkpoints(environment),
                 SimWriterAction::PullBack { from, head } => self.start_recovery(environment, instance, from, head),
                 SimWriterAction::Die(point) => {
                     self.record_observation(HubObservation::Crashed(point));
-                    return self.stop(self.now);
+                    return self.simulate_power_off(self.now);
                 }
                 SimWriterAction::Report(fact) => self.record_observation(fact),
             }
@@ -255,14 +255,14 @@ impl Hub {
     fn request_checkpoints(&mut self, environment: &SimEnvironment) {
         self.asked_at = self.now;
         for peer in self.card.peers() {
-            self.send(environment, peer, SimMessage::AskCheckpoint);
+            self.send_possibly_tampered_message(environment, peer, SimMessage::AskCheckpoint);
         }
     }
 
     /// Tells the peers about `flush`, a batch of log entries that this simulated hub has just signed. An honest hub
     /// gossips one announcement. A malicious one (`liar`) may stay silent, or forge a second history of its log,
     /// which the other hubs must then detect.
-    fn announce(&mut self, environment: &SimEnvironment, flush: &SignedFlush) {
+    fn announce_flush_to_peers(&mut self, environment: &SimEnvironment, flush: &SignedFlush) {
         // Update the log state that this hub reports when asked.
         let checkpoint = &flush.head.signed.checkpoint;
         self.advertise_own_head(Head { size: checkpoint.size, root: checkpoint.root });
@@ -302,13 +302,13 @@ impl Hub {
         let forged = self.card.create_gossip(build_announcement(self.no, forged).to_bytes());
         for (index, peer) in self.card.peers().into_iter().enumerate() {
             let message = if index % 2 == 0 { genuine } else { &forged };
-            self.send(environment, peer, SimMessage::Gossip(message.clone()));
+            self.send_possibly_tampered_message(environment, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
     fn handle_heartbeat_outcome(&mut self, beat: HeartbeatLeaf, written: bool) {
         if written {
-            self.record_observation(HubObservation::Beat(beat.due()));
+            self.record_observation(HubObservation::Beat(beat.to_due_leaf()));
             if let HeartbeatLeaf::Slot(start) = beat {
                 self.disk.own.apply_unsynced_change(|own| own.last_slot = Some(start));
                 self.disk.own.sync();
@@ -326,19 +326,19 @@ impl Hub {
         let (WriterInstance::Node, Some(reported_head)) = (instance, self.reported_heads.get(&peer).cloned()) else {
             return;
         };
-        let own = self.disk.own.read();
+        let own = self.disk.own.latest_value();
         let from = own.pending.as_ref().map_or(&own.frontier, |pending| &pending.before).clone();
         if let Some(node) = self.node.as_mut().filter(|node| node.recovery.is_none()) {
             node.recovery = Some(Recovery::new(from, reported_head, now));
-            self.request_missing_entries(environment, peer);
+            self.continue_or_finish_recovery(environment, peer);
         }
     }
 
     /// Adopts the recovered leaves, and queues again any unsigned local leaves that they do not include.
     fn finish_recovery(&mut self, environment: &SimEnvironment) {
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.take()) else { return };
-        let old_size = self.disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.record_observation(HubObservation::PulledBack { from: old_size, to: recovery.size().0 });
+        let old_size = self.disk.own.latest_value().signed.map_or(0, |head| head.size.0);
+        self.record_observation(HubObservation::PulledBack { from: old_size, to: recovery.target_size().0 });
         let signed = self.store_recovered_log(environment, recovery);
 
         // Heartbeat and writer still have the state of the old log, so both start anew.
@@ -354,7 +354,7 @@ impl Hub {
     fn store_recovered_log(&mut self, environment: &SimEnvironment, recovery: Recovery) -> Head {
         let recovered_leaves: BTreeSet<NodeHash> = {
             let archive = environment.read_archive(self.no);
-            let entries = archive.entries(BranchNo::default()).iter().take(recovery.size().0 as usize);
+            let entries = archive.entries(BranchNo::default()).iter().take(recovery.target_size().0 as usize);
             entries.map(|entry| entry.leaf.hash()).collect()
         };
 
@@ -380,7 +380,7 @@ fn list_complete_mirror_heads(mirrors: &[Mirror]) -> impl Iterator<Item = LogHea
 
 /// Rebuilds the queue from the unsigned leaves that are not among `recovered_leaves`.
 fn requeue_unsigned(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
-    let appends: Vec<QueuedLeaves> = unsigned_appends(own).collect();
+    let appends: Vec<QueuedLeaves> = list_unsigned_appends(own).collect();
     own.queue.clear();
 
     for queued in appends {
@@ -393,7 +393,7 @@ fn requeue_unsigned(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
 }
 
 /// Returns accepted but unsigned leaves: the pending flush, then the queue. Omits HEADS leaves, which are regenerated.
-fn unsigned_appends(own: &OwnLog) -> impl Iterator<Item = QueuedLeaves> + '_ {
+fn list_unsigned_appends(own: &OwnLog) -> impl Iterator<Item = QueuedLeaves> + '_ {
     let pending = own.pending.iter().map(|pending| QueuedLeaves { entries: pending.entries.clone(), urgent: false });
     let lasting = |entry: &&Arc<Entry>| entry.leaf.kind != LeafKind::Heads;
     let without_heads = move |queued: QueuedLeaves| {

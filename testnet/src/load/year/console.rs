@@ -10,8 +10,8 @@ use crate::load::hubs::PUBLISHER;
 use crate::load::{catalogue, console};
 use crate::story::StepReporter;
 
-pub(super) fn measure(pair: &mut HubPair<'_>, events: usize, catalogues: &[PathBuf]) -> Result<Vec<Figure>> {
-    pair.network.stop(RECIPIENT)?;
+pub(super) fn benchmark_console_on_pool(pair: &mut HubPair<'_>, events: usize, catalogues: &[PathBuf]) -> Result<Vec<Figure>> {
+    pair.network.stop_hub(RECIPIENT)?;
     pair.wait_until_idle(PUBLISHER)?;
     catalogue::import_and_measure_memory(pair.network.hub(PUBLISHER), None, catalogues)?;
     let results = console::time_pages_of_filled_hub(&StepReporter::silent(), pair.runtime, &pair.network, events, 1)?;

@@ -19,7 +19,7 @@ const REDACTED: usize = UNRELATED + 4;
 const VERSIONS: usize = 5;
 const WRITTEN_BYTES: &str = "cresset_store_written_bytes_total";
 
-pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<Figure>> {
+pub(super) fn compare_edit_costs_by_size(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<Figure>> {
     publish_and_measure_traffic(pair, events::build_event(UNRELATED, 1, None))?;
     let small = measure_operations(pair, SMALL, SMALL_ATTRIBUTES)?;
     let large = measure_operations(pair, LARGE, attributes)?;
@@ -32,7 +32,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<F
     let event =
         events::build_event(REDACTED, attributes, None).replacen(r#""comment""#, r#""ticket":"internal","comment""#, 1);
     let redacted_kb = publish_and_measure_traffic(pair, event)?;
-    let view = format!("events/view/{}", events::uuid(REDACTED));
+    let view = format!("events/view/{}", events::derive_event_uuid(REDACTED));
     ensure!(!pair.get(RECIPIENT, &view)?.contains("ticket"), "the unknown field was not withheld");
     figures.push(Figure::new("sent with one withheld field", redacted_kb, " kB").with_reference(plain_kb, "with none"));
     Ok(figures)
@@ -40,10 +40,10 @@ pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<F
 
 /// Returns the kilobytes sent.
 fn publish_and_measure_traffic(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
-    let sent_before = pair.sent_kb()?;
-    pair.publish_and_await_delivery(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(event)))?;
+    let sent_before = pair.read_transferred_kb()?;
+    pair.publish_and_await_delivery(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push_event(event)))?;
     pair.wait_for_extracts()?;
-    Ok(pair.sent_kb()? - sent_before)
+    Ok(pair.read_transferred_kb()? - sent_before)
 }
 
 /// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
@@ -87,13 +87,13 @@ fn measure_version_cost(pair: &mut HubPair<'_>, event: usize, next_attribute: us
     let mut stored = Vec::new();
     for version in 0..VERSIONS {
         pair.add_attribute(event, next_attribute + version)?;
-        let sent_before = pair.sent_kb()?;
-        let stored_before = pair.metric(RECIPIENT, WRITTEN_BYTES)?;
+        let sent_before = pair.read_transferred_kb()?;
+        let stored_before = pair.read_metric(RECIPIENT, WRITTEN_BYTES)?;
 
         pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
         pair.wait_for_extracts()?;
-        sent.push(pair.sent_kb()? - sent_before);
-        stored.push((pair.metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
+        sent.push(pair.read_transferred_kb()? - sent_before);
+        stored.push((pair.read_metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
     }
     Ok((median(sent), median(stored)))
 }

@@ -17,12 +17,12 @@ const FIRST_EDITIONS: usize = 10;
 const PERIODS: usize = 4;
 
 /// Publishes `editions` editions of a list of `values` values, and compares the cost of later ones with the first.
-pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
+pub(super) fn benchmark_feed_editions(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
     // The first edition is the reference for all others.
     let disk_empty = pair.restart_and_measure_disk_mb()?;
-    let cpu_before = pair.cpu_ms(RECIPIENT)?;
+    let cpu_before = pair.read_cpu_ms(RECIPIENT)?;
     let (_, first_kb) = publish_and_measure_edition(pair, values, 0)?;
-    let receive_ms = pair.cpu_ms(RECIPIENT)? - cpu_before;
+    let receive_ms = pair.read_cpu_ms(RECIPIENT)? - cpu_before;
     let disk_after_one = pair.restart_and_measure_disk_mb()?;
 
     let mut figures = vec![time_first_block_list(pair, receive_ms)?];
@@ -80,8 +80,8 @@ fn measure_later_editions(pair: &mut HubPair<'_>, values: usize, editions: usize
             " MB",
         );
         figures.push(disk.with_reference(disk_max[PUBLISHER] as f64 / 1e6, "at the publisher"));
-        let memory = Figure::new("  peak memory so far", pair.peak_mib(RECIPIENT)?, " MiB");
-        figures.push(memory.with_reference(pair.peak_mib(PUBLISHER)?, "at the publisher"));
+        let memory = Figure::new("  peak memory so far", pair.read_peak_mib(RECIPIENT)?, " MiB");
+        figures.push(memory.with_reference(pair.read_peak_mib(PUBLISHER)?, "at the publisher"));
     }
     Ok(figures)
 }
@@ -95,7 +95,7 @@ fn publish_and_watch_disk(pair: &mut HubPair<'_>, values: usize, editions: Range
         for (hub, max) in pair.network.hubs().zip(&mut disk_max) {
             // A running hub may delete a file while it is being counted.
             let size =
-                poll_until_some("the disk usage", DEADLINE, || disk::size(&hub.site.data_directory()).map(Some))?;
+                poll_until_some("the disk usage", DEADLINE, || disk::measure_directory_bytes(&hub.site.data_directory()).map(Some))?;
             *max = size.max(*max);
         }
     }
@@ -114,10 +114,10 @@ fn publish_and_measure_edition(pair: &mut HubPair<'_>, values: usize, number: us
     let file = publisher.site.directory.join("domains.txt");
     std::fs::write(&file, Vec::from_iter(build_edition(values, number)).join("\n") + "\n")?;
     let options = ["--feed", "domains", "--label", "green", "--pap", "green"];
-    let sent_before = pair.sent_kb()?;
+    let sent_before = pair.read_transferred_kb()?;
     let ms = time_ms(|| pair.publish_and_await_delivery(1, |_| publisher.publish(&file, &options)))?;
     pair.wait_for_extracts()?;
-    Ok((ms, pair.sent_kb()? - sent_before))
+    Ok((ms, pair.read_transferred_kb()? - sent_before))
 }
 
 fn check_block_list(pair: &HubPair<'_>, values: usize, number: usize) -> Result<()> {

@@ -91,7 +91,7 @@ fn run_stages_then_stop(
 /// Replaces what `directory` holds by two empty hubs. Cleaning up only here leaves the last pool for profiling.
 fn recreate_empty_consortium(programs: &Programs, directory: &Path) -> Result<Topology> {
     if directory.exists() {
-        disk::remove(directory)?;
+        disk::remove_directory(directory)?;
     }
 
     let topology = Topology::create(directory, 2, OFFICERS)?;
@@ -131,13 +131,13 @@ fn run_stage(
     };
 
     let figures = story.run_step(&title, || match stage {
-        YearStage::Feed => feed::measure(pair, values, options.editions.into()),
-        YearStage::Telemetry => telemetry::measure(pair, telemetry),
+        YearStage::Feed => feed::benchmark_feed_editions(pair, values, options.editions.into()),
+        YearStage::Telemetry => telemetry::measure_telemetry_disk_usage(pair, telemetry),
         YearStage::Pool => pool::fill_and_measure_overhead(pair, events),
-        YearStage::Situation => situation::measure(pair),
-        YearStage::Edits => edits::measure(pair, large),
-        YearStage::Pollers => pollers::measure(pair, constituents),
-        YearStage::Console => console::measure(pair, events, &options.catalogue),
+        YearStage::Situation => situation::benchmark_situation_page(pair),
+        YearStage::Edits => edits::compare_edit_costs_by_size(pair, large),
+        YearStage::Pollers => pollers::benchmark_block_list_polling(pair, constituents),
+        YearStage::Console => console::benchmark_console_on_pool(pair, events, &options.catalogue),
     })?;
     Ok(YearBenchResults { stage: title, figures })
 }

@@ -65,14 +65,14 @@ impl<'a> HubPair<'a> {
     pub(super) fn add_attribute(&self, event: usize, attribute: usize) -> Result<Value> {
         let value = events::attribute_value(event, attribute);
         let body = json!({ "type": "domain", "category": "Network activity", "to_ids": true, "value": value });
-        self.post(PUBLISHER, &format!("attributes/add/{}", events::uuid(event)), body.to_string())
+        self.post(PUBLISHER, &format!("attributes/add/{}", events::derive_event_uuid(event)), body.to_string())
     }
 
     pub(super) fn publish_draft(&self, event: usize) -> Result<Value> {
-        self.post(PUBLISHER, &format!("events/publish/{}", events::uuid(event)), "{}".to_owned())
+        self.post(PUBLISHER, &format!("events/publish/{}", events::derive_event_uuid(event)), "{}".to_owned())
     }
 
-    pub(super) fn metric(&self, hub: usize, name: &str) -> Result<f64> {
+    pub(super) fn read_metric(&self, hub: usize, name: &str) -> Result<f64> {
         figures::read_metric(self.network.hub(hub).site, name)
     }
 
@@ -82,10 +82,10 @@ impl<'a> HubPair<'a> {
         objects: usize,
         publish: impl FnOnce(&Self) -> Result<T>,
     ) -> Result<()> {
-        let before = figures::objects_received(self.network.hub(RECIPIENT).site)?.unwrap_or(0);
+        let before = figures::read_received_object_count(self.network.hub(RECIPIENT).site)?.unwrap_or(0);
         publish(self)?;
         self.network.wait_for(RECIPIENT, "the published objects", DEADLINE, |hub| {
-            Ok((figures::objects_received(hub.site)? >= Some(before + objects as u64)).then_some(()))
+            Ok((figures::read_received_object_count(hub.site)? >= Some(before + objects as u64)).then_some(()))
         })
     }
 
@@ -102,15 +102,15 @@ impl<'a> HubPair<'a> {
     /// Waits until a hub has finished its work in the background, which would slow the other one down on shared cores.
     pub(super) fn wait_until_idle(&self, hub: usize) -> Result<()> {
         poll_until_some("an idle hub", DEADLINE, || {
-            let before = self.cpu_ms(hub)?;
+            let before = self.read_cpu_ms(hub)?;
             std::thread::sleep(Duration::from_secs(1));
-            Ok((self.cpu_ms(hub)? - before <= IDLE_MS_MAX).then_some(()))
+            Ok((self.read_cpu_ms(hub)? - before <= IDLE_MS_MAX).then_some(()))
         })
     }
 
     /// Returns the milliseconds from the start of the process until it answers a search.
     pub(super) fn time_restart(&mut self, hub: usize) -> Result<f64> {
-        self.network.stop(hub)?;
+        self.network.stop_hub(hub)?;
         time_ms(|| {
             self.network.start_stopped_hub(hub)?;
             self.post(hub, "attributes/restSearch", json!({ "value": "unknown.example.org" }).to_string())
@@ -123,8 +123,8 @@ impl<'a> HubPair<'a> {
         let mut sizes = [0.0; 2];
         for (hub, size) in sizes.iter_mut().enumerate() {
             self.time_restart(hub)?;
-            self.network.stop(hub)?;
-            *size = disk::size(&self.network.hub(hub).site.data_directory())? as f64 / 1e6;
+            self.network.stop_hub(hub)?;
+            *size = disk::measure_directory_bytes(&self.network.hub(hub).site.data_directory())? as f64 / 1e6;
             self.network.start_stopped_hub(hub)?;
             self.network.wait_until_connected()?;
         }
@@ -132,7 +132,7 @@ impl<'a> HubPair<'a> {
     }
 
     /// Kilobytes that the hubs have sent each other on their open connections, as the kernel counts them.
-    pub(super) fn sent_kb(&self) -> Result<f64> {
+    pub(super) fn read_transferred_kb(&self) -> Result<f64> {
         let ports = self.network.hubs().map(|hub| format!("sport = :{0} or dport = :{0}", hub.site.port));
         let output =
             run_expecting_exit_codes(Command::new("ss").arg("-tinH").arg(Vec::from_iter(ports).join(" or ")), &[0])?;
@@ -143,12 +143,12 @@ impl<'a> HubPair<'a> {
         Ok(bytes / 1e3)
     }
 
-    pub(super) fn peak_mib(&self, hub: usize) -> Result<f64> {
-        Ok(self.network.pid(hub).and_then(figures::peak_mib).context("cannot read a hub's memory")? as f64)
+    pub(super) fn read_peak_mib(&self, hub: usize) -> Result<f64> {
+        Ok(self.network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read a hub's memory")? as f64)
     }
 
-    pub(super) fn cpu_ms(&self, hub: usize) -> Result<f64> {
-        Ok(self.network.pid(hub).and_then(figures::cpu_seconds).context("cannot read a hub's processor time")? * 1e3)
+    pub(super) fn read_cpu_ms(&self, hub: usize) -> Result<f64> {
+        Ok(self.network.pid(hub).and_then(figures::read_cpu_seconds).context("cannot read a hub's processor time")? * 1e3)
     }
 }
 

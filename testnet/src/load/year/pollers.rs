@@ -15,7 +15,7 @@ const EVENT: usize = 60_000_000;
 const COLD_POLLERS: usize = 4;
 
 /// Times the block list polls of `count` constituents after a restart, and how much they slow down a search.
-pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
+pub(super) fn benchmark_block_list_polling(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     ensure!(count >= ROUNDS, "the benchmark needs {} pollers or more", 10 * ROUNDS);
     let pollers = prepare_pollers(pair, count)?;
 
@@ -26,21 +26,21 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
     // Compare a few pollers with all, to show whether the cost grows with their number.
     let few_ms = time_warm_polls(runtime, &pollers[..ROUNDS])?;
-    let few_mib = pair.peak_mib(RECIPIENT)?;
+    let few_mib = pair.read_peak_mib(RECIPIENT)?;
     let all_ms = time_warm_polls(runtime, &pollers)?;
 
     Ok(vec![
         Figure::new("first poll after a start", first_poll_ms / 1e3, " s"),
         Figure::new("look-up beside four first polls, mean", beside_ms, " ms").with_reference(alone_ms, "alone"),
         Figure::new("a poll, when all poll in turn", all_ms, " ms").with_reference(few_ms, "when 11 do"),
-        Figure::new("peak memory", pair.peak_mib(RECIPIENT)?, " MiB").with_reference(few_mib, "when 11 poll"),
+        Figure::new("peak memory", pair.read_peak_mib(RECIPIENT)?, " MiB").with_reference(few_mib, "when 11 poll"),
     ])
 }
 
 /// Delivers an event to look up, adds `count` constituents and restarts their hub. Returns their clients.
 fn prepare_pollers(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Client>> {
     pair.publish_and_await_delivery(1, |pair| {
-        pair.runtime.block_on(pair.clients[PUBLISHER].push(events::build_event(EVENT, 1, None)))
+        pair.runtime.block_on(pair.clients[PUBLISHER].push_event(events::build_event(EVENT, 1, None)))
     })?;
     let keys = constituents::register_constituents(pair.network.hub(RECIPIENT), count)?;
     let pollers = Vec::from_iter(keys.into_iter().map(|key| pair.clients[RECIPIENT].with_key(key)));

@@ -22,14 +22,14 @@ const EDITS: usize = 3;
 /// Fills both hubs with `count` events, and compares traffic and disk space with the size of their JSON.
 pub(super) fn fill_and_measure_overhead(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     let disk_before = pair.restart_and_measure_disk_mb()?;
-    let cpu_before = [pair.cpu_ms(PUBLISHER)?, pair.cpu_ms(RECIPIENT)?];
+    let cpu_before = [pair.read_cpu_ms(PUBLISHER)?, pair.read_cpu_ms(RECIPIENT)?];
     let json_mb = fill_pool(pair, count)? as f64 / 1e6;
 
     let mut figures =
-        vec![Figure::new("sent between the hubs", pair.sent_kb()? / 1e3, " MB").with_reference(json_mb, "of JSON")];
+        vec![Figure::new("sent between the hubs", pair.read_transferred_kb()? / 1e3, " MB").with_reference(json_mb, "of JSON")];
     for (hub, role) in ROLES.iter().enumerate() {
-        figures.push(Figure::new(format!("processor time, {role}"), (pair.cpu_ms(hub)? - cpu_before[hub]) / 1e3, " s"));
-        figures.push(Figure::new(format!("peak memory, {role}"), pair.peak_mib(hub)?, " MiB"));
+        figures.push(Figure::new(format!("processor time, {role}"), (pair.read_cpu_ms(hub)? - cpu_before[hub]) / 1e3, " s"));
+        figures.push(Figure::new(format!("peak memory, {role}"), pair.read_peak_mib(hub)?, " MiB"));
     }
 
     let disk = pair.restart_and_measure_disk_mb()?;
@@ -56,7 +56,7 @@ fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
 
     telemetry::send_batches_and_wait(pair, telemetry::BATCH_EVENTS)?;
     let site = pair.network.hub(PUBLISHER).site;
-    let automated = events::publish(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
+    let automated = events::publish_in_batches(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
     pair.publish_and_await_delivery(count - reports, |pair| pair.runtime.block_on(automated))?;
     pair.wait_for_extracts()?;
     Ok(json_bytes.get())
@@ -67,7 +67,7 @@ fn push_reports(pair: &HubPair<'_>, reports: usize, count_bytes: &dyn Fn(String)
     for rank in 0..reports {
         std::thread::sleep(PAUSE);
         let report = events::build_event(rank, attribute_count_for_rank(rank, reports), Some("PAP:GREEN"));
-        pair.runtime.block_on(pair.clients[PUBLISHER].push(count_bytes(report)))?;
+        pair.runtime.block_on(pair.clients[PUBLISHER].push_event(count_bytes(report)))?;
     }
     Ok(())
 }
@@ -77,7 +77,7 @@ fn edit_reports(pair: &mut HubPair<'_>, reports: usize) -> Result<()> {
     for edit in 0..EDITS {
         let edited = (0..reports).step_by(10);
         pair.publish_and_await_delivery(edited.len(), |pair| {
-            edited.into_iter().try_for_each(|rank| republish(pair, rank, edit))
+            edited.into_iter().try_for_each(|rank| republish_edit_and_add_sighting(pair, rank, edit))
         })?;
     }
     Ok(())
@@ -88,7 +88,7 @@ fn attribute_count_for_rank(rank: usize, reports: usize) -> usize {
     (MEDIAN_ATTRIBUTES * (reports - rank) / (rank + 1)).clamp(1, ATTRIBUTES_MAX)
 }
 
-fn republish(pair: &HubPair<'_>, event: usize, edit: usize) -> Result<()> {
+fn republish_edit_and_add_sighting(pair: &HubPair<'_>, event: usize, edit: usize) -> Result<()> {
     std::thread::sleep(PAUSE);
     pair.add_attribute(event, ATTRIBUTES_MAX + edit)?;
     pair.publish_draft(event)?;

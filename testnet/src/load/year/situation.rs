@@ -27,7 +27,7 @@ when { resource.originCountry == "EE" };
 /// Benchmarks the console's dashboard (the situation page) when its counts over all stored objects must be made
 /// anew: after a restart, and after a change of the sharing policy. Then times the first situation report. Returns
 /// the figures, with their targets.
-pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
+pub(super) fn benchmark_situation_page(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     // Add the accounts that view the page, and let earlier work finish.
     let hub = pair.network.hub(RECIPIENT);
     accounts::add_staff(hub)?;
@@ -38,7 +38,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     let after_start_ms = start_ms + time_ms(|| wait_for_situation_page(pair))?;
     let adopt_ms = time_policy_change(hub)?;
     let after_policy_ms = adopt_ms + time_ms(|| wait_for_situation_page(pair))?;
-    let peak_mib = pair.peak_mib(RECIPIENT)?;
+    let peak_mib = pair.read_peak_mib(RECIPIENT)?;
 
     // A large hub responds with 503 until it has counted its objects, so retry.
     let report_ms =
@@ -70,6 +70,6 @@ fn time_policy_change(hub: Hub<'_>) -> Result<f64> {
     std::fs::write(policies.join("benchmark.cedar"), POLICY)?;
 
     // A restarted hub refuses the change until a peer has confirmed its log.
-    let adopt = || hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
+    let adopt = || hub.run_cli(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
     poll_until_some("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))
 }

@@ -16,7 +16,7 @@ const REQUEST_EVENTS: usize = 1_000;
 /// Target for a million events.
 const DISK_MB_MAX: f64 = 500.0;
 
-pub(super) fn measure(pair: &mut HubPair<'_>, events: usize) -> Result<Vec<Figure>> {
+pub(super) fn measure_telemetry_disk_usage(pair: &mut HubPair<'_>, events: usize) -> Result<Vec<Figure>> {
     let before = pair.restart_and_measure_disk_mb()?;
     send_batches_and_wait(pair, events)?;
     let after = pair.restart_and_measure_disk_mb()?;

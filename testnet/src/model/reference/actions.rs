@@ -86,7 +86,7 @@ impl ObjectState {
     /// Applies a test action, such as editing or withdrawing, to the model that predicts what hubs should serve of
     /// one object. Returns the operation that does the same at the real hubs, so that both can be compared. Returns
     /// `None` if the action is not possible now; the state may then be half changed, and must be discarded.
-    pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
+    pub(super) fn apply_action(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
         some_if(self.can_attempt(action, situation))?;
 
         // All actions on one value take the first, so that they affect each other.
@@ -95,22 +95,22 @@ impl ObjectState {
         match action {
             // These may be tried even after a withdrawal.
             Action::Publish => Some(self.publish_again(situation)),
-            Action::Edit => self.edit(self.current.label, situation),
-            Action::EditWithRed => self.add_red_value(situation),
-            Action::Share => self.share(first, situation),
+            Action::Edit => self.replace_last_value_and_publish(self.current.label, situation),
+            Action::EditWithRed => self.publish_edit_with_red_value(situation),
+            Action::Share => self.add_values_to_shared_feed(first, situation),
 
             // The remaining actions need an object that is not withdrawn.
             _ if self.is_withdrawn => None,
-            Action::AddRecipient => self.add_recipient(situation),
-            Action::Note => self.write_text(Content::Note, Some(first), situation).map(Operation::Note),
-            Action::Comment => self.write_text(Content::Comment, Some(first), situation).map(Operation::Comment),
+            Action::AddRecipient => self.republish_with_added_recipient(situation),
+            Action::Note => self.record_partner_text(Content::Note, Some(first), situation).map(Operation::Note),
+            Action::Comment => self.record_partner_text(Content::Comment, Some(first), situation).map(Operation::Comment),
             Action::CaseEntry => self.add_to_case(first, situation),
             Action::FalsePositive => self.report_false_positive(first, situation),
 
             // Taking content back: the whole object, for the given reason, or one value in it.
             Action::WithdrawError => self.withdraw("error"),
             Action::WithdrawPersonal => self.withdraw("personal-data"),
-            Action::Erase => self.erase(first, situation),
+            Action::Erase => self.erase_at_origin(first, situation),
             Action::EraseAtRecipient => self.erase_at_recipient(first, situation),
             Action::EraseFromCase => self.erase_from_case(situation),
 
@@ -121,7 +121,7 @@ impl ObjectState {
             | Action::FewerRecipients
             | Action::RemoveValue
             | Action::Embargo
-            | Action::Expire => self.make_stricter_version(action, first, situation),
+            | Action::Expire => self.publish_stricter_version(action, first, situation),
         }
     }
 
@@ -137,15 +137,15 @@ impl ObjectState {
     }
 
     /// Makes a version with a new TLP:RED value.
-    fn add_red_value(&mut self, situation: &Situation) -> Option<Operation> {
+    fn publish_edit_with_red_value(&mut self, situation: &Situation) -> Option<Operation> {
         some_if(self.object.format != Format::List && self.object.channel != Channel::Api)?;
         // A hub that loses or refuses this version cannot tell the new value from a raised one.
         self.make_dependants_optional();
-        self.edit(Label::Red, situation)
+        self.replace_last_value_and_publish(Label::Red, situation)
     }
 
     fn add_value(&mut self, version: &mut Version, label: Label) {
-        let marker = self.new_marker(Content::Value, version.time);
+        let marker = self.register_new_marker(Content::Value, version.time);
         version.values.insert(marker, Indicator { label, modified: version.time });
     }
 
@@ -224,7 +224,7 @@ impl ObjectState {
         self.admission == Admission::Refused
     }
 
-    fn edit(&mut self, new_label: Label, situation: &Situation) -> Option<Operation> {
+    fn replace_last_value_and_publish(&mut self, new_label: Label, situation: &Situation) -> Option<Operation> {
         // A withdrawn event can be corrected, but a withdrawn feed has ended (`docs/guides/feeds.md`).
         some_if(!self.is_withdrawn || (self.object.format != Format::List && self.object.channel != Channel::Api))?;
 
@@ -238,7 +238,7 @@ impl ObjectState {
         Some(self.publish(version, situation))
     }
 
-    fn add_recipient(&mut self, situation: &Situation) -> Option<Operation> {
+    fn republish_with_added_recipient(&mut self, situation: &Situation) -> Option<Operation> {
         let mut version = self.current.clone();
         some_if(
             version == self.last_file && self.holders.contains(&Member::At) && self.object.channel != Channel::Api,
@@ -251,7 +251,7 @@ impl ObjectState {
 
     /// Makes the stricter version that `action` asks for, or returns `None` if it is not possible. `first` is the
     /// object's first value.
-    fn make_stricter_version(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
+    fn publish_stricter_version(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
         let version = self.build_stricter_version(action, first, situation)?;
 
         // A system's account has no access to TLP:RED.
@@ -333,7 +333,7 @@ impl ObjectState {
         Some(Operation::Withdraw { class })
     }
 
-    fn erase(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
+    fn erase_at_origin(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
         some_if(self.holders.contains(&Member::At) && self.current.values.len() > VALUES_MIN)?;
 
         let mut version = self.next_version(situation);
@@ -366,12 +366,12 @@ impl ObjectState {
         Some(Operation::FalsePositive(value))
     }
 
-    fn share(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
+    fn add_values_to_shared_feed(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
         let member = self.object.other_recipient();
         some_if(situation.is_active(member))?;
 
         // A value of its own keeps the feed from being a copy of the object, or empty after an erasure.
-        let own = self.new_marker(Content::Value, situation.now);
+        let own = self.register_new_marker(Content::Value, situation.now);
         let mut values = BTreeSet::from([first, own]);
         values.extend(self.current.dropped.keys());
         values.retain(|value| !self.erased.contains(&(member, *value)) && !self.left_out.contains(value));
@@ -391,10 +391,10 @@ impl ObjectState {
         situation.is_active(member)
             && is_up_to_date
             && !self.erased.contains(&(member, value))
-            && self.visibility_in_object(value, reader, situation) == Visibility::Must
+            && self.decide_visibility_in_current_version(value, reader, situation) == Visibility::Must
     }
 
-    fn write_text(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
+    fn record_partner_text(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
         let author = self.object.partner;
         let label = self.current.strictest_label_at(author)?;
         some_if(label < Label::Red && situation.can_receive_from_origin(author))?;
@@ -405,20 +405,20 @@ impl ObjectState {
             // An entry of the draft has one comment.
             self.make_texts_optional(Content::Comment);
         }
-        let marker = self.new_marker(content, situation.now);
+        let marker = self.register_new_marker(content, situation.now);
         self.texts.insert(marker, Text { quoted, label, written_at: situation.now, holders });
         Some(marker.to_remark(quoted))
     }
 
     fn add_to_case(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
-        let text = self.write_text(Content::CaseEntry, Some(first), situation)?;
+        let text = self.record_partner_text(Content::CaseEntry, Some(first), situation)?;
         if self.case_name.is_some() {
             return Some(Operation::CaseEntry { text, new_case: None });
         }
 
-        let name = self.new_marker(Content::CaseName, situation.now);
+        let name = self.register_new_marker(Content::CaseName, situation.now);
         self.case_name = Some(name);
-        let plain_text = self.write_text(Content::CaseEntry, None, situation)?;
+        let plain_text = self.record_partner_text(Content::CaseEntry, None, situation)?;
         Some(Operation::CaseEntry { text, new_case: Some((name, plain_text)) })
     }
 }

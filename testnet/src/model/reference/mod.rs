@@ -30,7 +30,7 @@ impl Model {
     }
 
     /// Applies an action, and returns what to do at the hubs. `None` if it is not possible now.
-    pub(super) fn apply(&mut self, object: Object, action: Action) -> Option<Operation> {
+    pub(super) fn apply_action(&mut self, object: Object, action: Action) -> Option<Operation> {
         if !self.situation.is_active(Member::At) {
             return None;
         }
@@ -40,7 +40,7 @@ impl Model {
 
         let (state, operation) = match self.objects.get(&object.number).cloned() {
             Some(mut state) => {
-                let operation = state.apply(action, &self.situation)?;
+                let operation = state.apply_action(action, &self.situation)?;
                 (state, operation)
             }
             None if action == Action::Publish => ObjectState::publish_first(object, &self.situation)?,

@@ -104,7 +104,7 @@ pub(in crate::model) struct ObjectState {
 }
 
 impl ObjectState {
-    pub(super) fn new_marker(&mut self, content: Content, now: i64) -> Marker {
+    pub(super) fn register_new_marker(&mut self, content: Content, now: i64) -> Marker {
         let marker = Marker { object: self.object.number, serial: self.markers.len() as u32 };
         self.markers.insert(marker, (content, now));
         marker

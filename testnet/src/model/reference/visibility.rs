@@ -31,22 +31,22 @@ impl ObjectState {
             return Visibility::MustNot;
         }
         if !situation.can_receive_from_origin(reader.member) {
-            return self.cut_off_visibility(marker, situation);
+            return self.decide_visibility_while_disconnected(marker, situation);
         }
 
         let (content, _) = self.markers[&marker];
         match content {
-            Content::Value => self.value_visibility(marker, reader, situation),
+            Content::Value => self.decide_value_visibility(marker, reader, situation),
             Content::CaseName if self.erased.contains(&(Member::At, marker)) => Visibility::MustNot,
             Content::CaseName => Visibility::May,
             Content::Note | Content::CaseEntry | Content::Comment => {
-                self.text_visibility(&self.texts[&marker], reader, situation)
+                self.decide_text_visibility(&self.texts[&marker], reader, situation)
             }
         }
     }
 
     /// A hub that is cut off may be out of date, but must not have new values from an origin that it has blocked.
-    fn cut_off_visibility(&self, marker: Marker, situation: &Situation) -> Visibility {
+    fn decide_visibility_while_disconnected(&self, marker: Marker, situation: &Situation) -> Visibility {
         let (content, created_at) = self.markers[&marker];
         let is_new_value = content == Content::Value && created_at > situation.since;
         let is_from_blocked_hub =
@@ -54,12 +54,12 @@ impl ObjectState {
         if is_new_value && is_from_blocked_hub { Visibility::MustNot } else { Visibility::May }
     }
 
-    fn value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
-        let mut visibility = self.visibility_in_object(marker, reader, situation);
+    fn decide_value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+        let mut visibility = self.decide_visibility_in_current_version(marker, reader, situation);
         if self.shared.values.contains(&marker) {
             visibility = visibility.max(Visibility::from_promise(self.shared.holders.contains(&reader.member)));
         }
-        if reader.finds_leftovers && self.has_leftover(marker, reader, situation) {
+        if reader.finds_leftovers && self.may_show_quoted_or_deleted(marker, reader, situation) {
             visibility = visibility.max(Visibility::May);
         }
 
@@ -82,9 +82,9 @@ impl ObjectState {
         }
     }
 
-    fn has_leftover(&self, marker: Marker, reader: Reader, situation: &Situation) -> bool {
+    fn may_show_quoted_or_deleted(&self, marker: Marker, reader: Reader, situation: &Situation) -> bool {
         let mut quotes = self.texts.values().filter(|text| text.quoted == Some(marker));
-        if quotes.any(|text| self.text_visibility(text, reader, situation) != Visibility::MustNot) {
+        if quotes.any(|text| self.decide_text_visibility(text, reader, situation) != Visibility::MustNot) {
             return true;
         }
 
@@ -94,7 +94,7 @@ impl ObjectState {
     }
 
     /// A later version replaces the earlier ones everywhere (`docs/reference/publishing.md`).
-    pub(super) fn visibility_in_object(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+    pub(super) fn decide_visibility_in_current_version(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         let Some(value) = self.current.values.get(&marker) else { return Visibility::MustNot };
         if self.is_withdrawn || !self.current.allows(reader, value.label, situation.now) {
             return Visibility::MustNot;
@@ -103,7 +103,7 @@ impl ObjectState {
     }
 
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
-    fn text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
+    fn decide_text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
         // Its author withdraws it, once that hub knows.
         if !situation.can_receive_from_origin(self.object.partner) {
             return Visibility::May;

@@ -46,7 +46,7 @@ impl HubStateSnapshot {
         adopt_policy(hub, directory)?;
         let contacts = directory.join("contacts.toml");
         std::fs::write(&contacts, CONTACTS)?;
-        hub.run(&["contacts", "state", path_to_str(&contacts)?], &[0])?;
+        hub.run_cli(&["contacts", "state", path_to_str(&contacts)?], &[0])?;
         queue_unreleased_events(hub, directory)?;
 
         // An API account, and a draft that it owns.
@@ -110,9 +110,9 @@ fn exchange_events(network: &mut Network<'_>, directory: &Path) -> Result<Vec<St
 /// Leaves one event waiting for its label, and one for its delay to end.
 fn queue_unreleased_events(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let (_, unlabelled) = write_tagged_event(directory, "unlabelled", json!([]))?;
-    hub.run(&["publish", path_to_str(&unlabelled)?], &[NOTHING_RELEASED])?;
+    hub.run_cli(&["publish", path_to_str(&unlabelled)?], &[NOTHING_RELEASED])?;
     let (_, delayed) = fixture::write_small(directory, "on hold")?;
-    hub.run(&["publish", path_to_str(&delayed)?, "--hold", "24h"], &[PENDING])?;
+    hub.run_cli(&["publish", path_to_str(&delayed)?, "--hold", "24h"], &[PENDING])?;
     Ok(())
 }
 
@@ -130,12 +130,12 @@ fn write_tagged_event(directory: &Path, name: &str, tags: Value) -> Result<(Stri
 pub(super) fn adopt_policy(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("national.cedar");
     std::fs::write(&file, POLICY)?;
-    hub.run(&["policy", "adopt", path_to_str(&file)?, "--reason", "exercise"], &[0]).map(drop)
+    hub.run_cli(&["policy", "adopt", path_to_str(&file)?, "--reason", "exercise"], &[0]).map(drop)
 }
 
 /// The JSON response of a command that must end with this exit code.
 pub(super) fn run_json(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
-    let output = hub.run(&[&["--json"], arguments].concat(), &[code])?;
+    let output = hub.run_cli(&[&["--json"], arguments].concat(), &[code])?;
     serde_json::from_slice(&output.stdout).context("invalid JSON")
 }
 

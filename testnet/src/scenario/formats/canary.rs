@@ -39,19 +39,19 @@ fn search_for_canary(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usi
     let others = ["list", "held", "review list", "log AT --limit 200", "search *.example"].map(str::to_owned);
     for command in uuids.iter().map(|uuid| format!("show {uuid}")).chain(others) {
         let arguments: Vec<&str> = std::iter::once("--json").chain(command.split(' ')).collect();
-        let output = hub.run(&arguments, &[0, NOT_FOUND])?;
+        let output = hub.run_cli(&arguments, &[0, NOT_FOUND])?;
         answers.push((command.clone(), String::from_utf8_lossy(&output.stdout).into_owned()));
     }
 
     let client = Client::create_account(&hub, "canary@hub.example", "--kind person --cleared")?;
-    answers.extend(tokio::runtime::Runtime::new()?.block_on(crawl(&client, uuids))?);
+    answers.extend(tokio::runtime::Runtime::new()?.block_on(crawl_api_routes(&client, uuids))?);
 
     let request_count = answers.len();
     Ok((answers.into_iter().filter(|(_, text)| text.contains(CANARY)).map(|(place, _)| place).collect(), request_count))
 }
 
 /// Fetches every OpenAPI route with no parameter or an object UUID, and follows the links in TAXII and CSAF listings.
-async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)>> {
+async fn crawl_api_routes(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)>> {
     let mut targets = fetch_parameterless_routes(client).await?;
     targets.push(".well-known/csaf/provider-metadata.json".to_owned());
     targets.extend(uuids.iter().flat_map(|uuid| [format!("events/view/{uuid}"), format!("feeds/files/{uuid}")]));
@@ -75,7 +75,7 @@ async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)
 
 /// Fetches a route. A failed or throttled request is an error, because it could hide a leak.
 async fn fetch_text(client: &Client, target: &str) -> Result<String> {
-    let response = client.request(Method::GET, target).send().await?;
+    let response = client.build_authenticated_request(Method::GET, target).send().await?;
     let status = response.status();
     let text = response.text().await?;
     ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");

@@ -45,7 +45,7 @@ const REPLACED: &str = "replaced by a later version in the corpus";
 
 /// Publishes the corpus of each format, and checks that every file arrives unchanged or stays behind for a known
 /// reason.
-pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) -> Result<()> {
+pub(super) fn publish_corpus_and_check_delivery(story: &StepReporter, network: &mut Network<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join("corpus");
     let runtime = Runtime::new()?;
     let mut rows = Vec::new();
@@ -57,8 +57,8 @@ pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) ->
             continue;
         }
 
-        let report = publish_folders(network, &corpus, folders)?;
-        for (outcome, count) in count_outcomes(&runtime, network, format, &report, &mut faults) {
+        let report = publish_folders_and_await_delivery(network, &corpus, folders)?;
+        for (outcome, count) in count_outcomes_and_collect_faults(&runtime, network, format, &report, &mut faults) {
             rows.push(vec![format.to_owned(), count.to_string(), outcome.to_owned()]);
         }
     }
@@ -69,7 +69,7 @@ pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) ->
 }
 
 /// Publishes all files in some folders of the corpus, and waits for their delivery.
-fn publish_folders(network: &mut Network<'_>, corpus: &Path, folders: &[&str]) -> Result<Report> {
+fn publish_folders_and_await_delivery(network: &mut Network<'_>, corpus: &Path, folders: &[&str]) -> Result<Report> {
     let mut files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
     // The CSAF suite has the expected results beside some advisories.
     files.retain(|file| !file.to_string_lossy().ends_with(".result.json"));
@@ -82,7 +82,7 @@ fn publish_folders(network: &mut Network<'_>, corpus: &Path, folders: &[&str]) -
 }
 
 /// Counts the files of `report` by accepted outcome, and adds the others to `faults`.
-fn count_outcomes(
+fn count_outcomes_and_collect_faults(
     runtime: &Runtime,
     network: &Network<'_>,
     format: &str,
@@ -94,7 +94,7 @@ fn count_outcomes(
     let mut objects = report.objects.iter();
     for file in &report.files {
         let file_objects: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
-        match check_file(runtime, network, format, report, file, &file_objects) {
+        match classify_file_outcome(runtime, network, format, report, file, &file_objects) {
             Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
             Err(error) => faults.push(format!("{}: {error:#}", file.path.display())),
         }
@@ -109,7 +109,7 @@ fn count_outcomes(
 /// Judges one file in the test that publishes a collection of sample documents. `report` is the output of
 /// publishing them all, and `objects` are what this file became. Returns a phrase for an accepted outcome, such as
 /// "equal" or a known reason for refusal, and fails on anything else.
-fn check_file(
+fn classify_file_outcome(
     runtime: &Runtime,
     network: &Network<'_>,
     format: &str,
@@ -135,7 +135,7 @@ fn check_file(
     }
 
     // Compare the other hub's copy with the original file.
-    runtime.block_on(check_copy(network, format, &file.path, object))
+    runtime.block_on(verify_copy_and_classify_outcome(network, format, &file.path, object))
 }
 
 /// Whether the hub has accepted a later version of `object`.
@@ -150,7 +150,7 @@ fn find_known_reason(reasons: &[(&str, &'static str)], message: &str) -> Result<
 }
 
 /// Compares a file with the other hub's copy. If units are held, the publisher's copy must be equal, and the other hub have the rest.
-async fn check_copy(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
+async fn verify_copy_and_classify_outcome(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
     let outcome = find_first_hold_reason(object)?.unwrap_or(EQUAL);
     if object.released_unit_count() == 0 {
         ensure!(outcome != EQUAL, "nothing of it is released");

@@ -87,7 +87,7 @@ pub(super) fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<
 
 /// Waits until the other hub has all that was released to it.
 pub(super) fn wait_for_delivery(network: &mut Network<'_>, report: &Report) -> Result<()> {
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     let Some(last) = report.objects.iter().rfind(|object| object.released_unit_count() > 0) else { return Ok(()) };
     network.wait_for(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.fetch_object(&last.uuid)?.map(drop)))
 }

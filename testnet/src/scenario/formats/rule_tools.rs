@@ -21,7 +21,7 @@ const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "e
 /// Checks that the real tools YARA-X and pySigma can load the detection rules that a hub serves. The hub merges
 /// rules from all hubs into one file for each set, which must stay valid even if two hubs use the same rule name.
 /// `python` is an interpreter that has both tools.
-pub(super) fn check_rule_sets_load(
+pub(super) fn test_rule_sets_load(
     story: &StepReporter,
     network: &Network<'_>,
     python: &OsStr,

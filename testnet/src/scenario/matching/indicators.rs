@@ -62,7 +62,7 @@ impl Indicator {
     }
 
     /// One of three spellings.
-    pub(super) fn spelling_variant(&self, variant: usize) -> String {
+    pub(super) fn format_spelling_variant(&self, variant: usize) -> String {
         let plain = &self.plain;
         match (self.kind, variant % 3) {
             (Kind::Hash, 1) | (Kind::Domain, 2) => plain.to_uppercase(),
@@ -88,7 +88,7 @@ fn split_url(url: &str) -> Option<(&str, &str)> {
 }
 
 /// Distinct values of all kinds: from a vendor's reports if the corpus is there.
-pub(super) fn load_indicators() -> Result<Vec<Indicator>> {
+pub(super) fn load_or_generate_indicators() -> Result<Vec<Indicator>> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(PLAYBOOKS);
     if !folder.is_dir() {
         skip::report_skip_or_fail("matching real indicators", &format!("the test data `{PLAYBOOKS}`"), "data")?;

@@ -39,22 +39,22 @@ struct MatchingScenario<'a> {
     indicators: Vec<Indicator>,
 }
 
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_private_matching_scenario(directory: &Path) -> Result<()> {
+    let programs = Programs::locate_without_token()?;
     let topology = consortium::create_topology(directory, "hubs", &["AT", "LU", "EE", "FR"])?;
     let story = StepReporter::new();
     println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
-    let hubs = story.run_step("Create a consortium", || Consortium::start("hubs", &programs, &topology))?;
+    let hubs = story.run_step("Create a consortium", || Consortium::create_and_start("hubs", &programs, &topology))?;
 
-    let mut scenario = MatchingScenario { story: &story, directory, hubs, indicators: indicators::load_indicators()? };
-    let object = story.run_step("Two hubs consent, and offer values", || scenario.offer_values())?;
-    let query = story.run_step("The results equal a plain intersection", || scenario.check_intersection())?;
+    let mut scenario = MatchingScenario { story: &story, directory, hubs, indicators: indicators::load_or_generate_indicators()? };
+    let object = story.run_step("Two hubs consent, and offer values", || scenario.set_up_and_check_offers())?;
+    let query = story.run_step("The results equal a plain intersection", || scenario.query_all_and_check_matches())?;
     story.run_step("The holders learn none of the queried values", || scenario.check_holders_learn_nothing(&query))?;
-    story.run_step("Austria reveals a value", || scenario.check_reveal(&object))?;
-    story.run_step("A withdrawn value stops matching", || scenario.check_withdrawn_value(&object))?;
-    story.run_step("Estonia is away, and then approves each query", || scenario.check_delayed_answers())?;
-    story.run_step("A quota outlasts a crash", || scenario.check_quota_survives_crash())?;
-    story.run_step("The auditor sees who asked whom, and no value", || scenario.check_audit(&query))?;
+    story.run_step("Austria reveals a value", || scenario.test_revealing_one_value(&object))?;
+    story.run_step("A withdrawn value stops matching", || scenario.test_withdrawn_value_stops_matching(&object))?;
+    story.run_step("Estonia is away, and then approves each query", || scenario.test_delayed_answers())?;
+    story.run_step("A quota outlasts a crash", || scenario.test_quota_survives_crash())?;
+    story.run_step("The auditor sees who asked whom, and no value", || scenario.test_audit_hides_queried_values(&query))?;
     scenario.hubs.network.stop_all()
 }
 
@@ -70,7 +70,7 @@ impl MatchingScenario<'_> {
     /// Sets up the test of private matching, in which a hub asks whether others know a value without revealing it.
     /// Luxembourg and Estonia publish values and offer them for such queries, and France must be unable to ask.
     /// Returns the UUID of Estonia's object with the value [`HELD`].
-    fn offer_values(&mut self) -> Result<String> {
+    fn set_up_and_check_offers(&mut self) -> Result<String> {
         // Give the role to the hubs before France in the list, and switch the feature on at the two holders.
         // Luxembourg sets a daily quota for Estonia.
         matching::assign_matching_role(&mut self.hubs, FRANCE)?;
@@ -91,7 +91,7 @@ impl MatchingScenario<'_> {
     fn publish_and_offer_indicators(&mut self, holder: usize, stride: usize, variant: usize) -> Result<()> {
         let hub = self.hubs.hub(holder);
         let values =
-            Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spelling_variant(variant)));
+            Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.format_spelling_variant(variant)));
         matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
 
         // The restart loads the new configuration. Austria, which will ask, then fetches the offer.
@@ -114,11 +114,11 @@ impl MatchingScenario<'_> {
     }
 
     /// Queries all indicators from Austria, and checks that each matches at exactly the hubs that hold it.
-    fn check_intersection(&self) -> Result<Query> {
+    fn query_all_and_check_matches(&self) -> Result<Query> {
         let file = self.directory.join("asked.txt");
         // Vary the spelling at a different period than the holders, to cover every combination.
         let spellings =
-            Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.spelling_variant(n / 6)));
+            Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.format_spelling_variant(n / 6)));
         std::fs::write(&file, spellings.join("\n"))?;
 
         let query = self.send_query(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
@@ -165,14 +165,14 @@ impl MatchingScenario<'_> {
     fn check_holders_learn_nothing(&self, query: &Query) -> Result<()> {
         let needles = self.directory.join("needles.txt");
         let spellings =
-            self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spelling_variant(variant)));
+            self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.format_spelling_variant(variant)));
         std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
-        let unheld = self.check_searches_work(query, &needles)?;
+        let unheld = self.check_searches_and_pick_unheld(query, &needles)?;
 
         let mut elements = BTreeSet::new();
         for hub in self.hubs.network.hubs().skip(1) {
-            check_nothing_is_stored(hub, &needles, unheld)?;
-            elements.extend(self.check_decrypted_query(hub, query, &needles)?);
+            check_queried_values_not_stored(hub, &needles, unheld)?;
+            elements.extend(self.check_and_extract_blinded_elements(hub, query, &needles)?);
         }
 
         ensure!(elements.len() == 1_024, "the query has {} different elements", elements.len());
@@ -184,7 +184,7 @@ impl MatchingScenario<'_> {
     }
 
     /// The positive control: both searches must find the values on the asker's side. Returns one that no hub holds.
-    fn check_searches_work<'q>(&self, query: &'q Query, needles: &Path) -> Result<&'q str> {
+    fn check_searches_and_pick_unheld<'q>(&self, query: &'q Query, needles: &Path) -> Result<&'q str> {
         let files = find_files_containing_needles(needles, &self.directory.join("asked.txt"))?;
         ensure!(!files.is_empty(), "the search finds nothing at all");
 
@@ -195,7 +195,7 @@ impl MatchingScenario<'_> {
     }
 
     /// Checks that a hub cannot read any of `needles` in its copy of the query. Returns the copy's blinded elements.
-    fn check_decrypted_query(&self, hub: Hub<'_>, query: &Query, needles: &Path) -> Result<Vec<String>> {
+    fn check_and_extract_blinded_elements(&self, hub: Hub<'_>, query: &Query, needles: &Path) -> Result<Vec<String>> {
         let name = &hub.site.name;
         let stored = hub.fetch_object(&query.id)?.map(|shown| shown.native);
         ensure!(stored.is_some() == (hub.site.country != "FR"), "{name} has the query: {}", stored.is_some());
@@ -213,7 +213,7 @@ impl MatchingScenario<'_> {
 
     /// Reveals one of two queried values to Estonia, and checks that Estonia learns only that one, and Luxembourg
     /// does not.
-    fn check_reveal(&mut self, object: &str) -> Result<()> {
+    fn test_revealing_one_value(&mut self, object: &str) -> Result<()> {
         let query = self.send_query(AUSTRIA, &["QUIET-relay[.]example.org", UNHELD, WAIT])?;
         let query = query.check_outcome("match", "EE match, LU no-match")?;
 
@@ -222,11 +222,11 @@ impl MatchingScenario<'_> {
         self.story.print_quoted(&austria.run_text(&["match", "show", &query.id])?);
         ensure!(!estonia.run_text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
 
-        austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
+        austria.run_cli(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
         self.wait_for_revealed_value(object)?;
         self.story.print_quoted(&estonia.run_text(&["match", "list"])?);
 
-        self.hubs.network.wait_until_equal()?;
+        self.hubs.network.wait_until_synchronised()?;
         ensure!(count_occurrences(estonia, UNHELD)? == 0, "Estonia has the other value too");
         ensure!(count_occurrences(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
         Ok(())
@@ -244,7 +244,7 @@ impl MatchingScenario<'_> {
         })
     }
 
-    fn check_withdrawn_value(&mut self, object: &str) -> Result<()> {
+    fn test_withdrawn_value_stops_matching(&mut self, object: &str) -> Result<()> {
         withdrawal::withdraw(self.hubs.hub(ESTONIA), object, "error", "a false positive")?;
         matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
         self.send_query(AUSTRIA, &[HELD, WAIT])?.check_outcome("no-match", "EE no-match, LU no-match")?;
@@ -255,10 +255,10 @@ impl MatchingScenario<'_> {
 
     /// Checks that a result stays unknown while Estonia is stopped, or while its operator has not decided on the
     /// query.
-    fn check_delayed_answers(&mut self) -> Result<()> {
+    fn test_delayed_answers(&mut self) -> Result<()> {
         // A value of Estonia alone.
         let value = self.indicators[3].plain.clone();
-        self.check_answer_after_outage(&value)?;
+        self.test_answer_after_outage(&value)?;
 
         // From here on, Estonia's operator decides on each query.
         self.hubs.hub(ESTONIA).site.append_config("answer = \"ask\"")?;
@@ -271,9 +271,9 @@ impl MatchingScenario<'_> {
     }
 
     /// Queries `value` while Estonia is stopped, and checks that it answers when it returns.
-    fn check_answer_after_outage(&mut self, value: &str) -> Result<()> {
+    fn test_answer_after_outage(&mut self, value: &str) -> Result<()> {
         let austria = self.hubs.hub(AUSTRIA);
-        self.hubs.network.stop(ESTONIA)?;
+        self.hubs.network.stop_hub(ESTONIA)?;
         let query = self.send_query(AUSTRIA, &[value, "--wait=0"])?;
         poll_until_some("Luxembourg's answer", DEADLINE, || {
             matching::run_query(austria, &["show", &query.id])?
@@ -302,7 +302,7 @@ impl MatchingScenario<'_> {
         matching::run_query(austria, &["show", &query.id, WAIT])
     }
 
-    fn check_quota_survives_crash(&mut self) -> Result<()> {
+    fn test_quota_survives_crash(&mut self) -> Result<()> {
         wait_if_midnight_is_near()?;
 
         let value = self.indicators[0].plain.clone();
@@ -310,7 +310,7 @@ impl MatchingScenario<'_> {
         self.send_query(ESTONIA, &question)?.check_outcome("match", "LU match")?;
         self.send_query(ESTONIA, &question)?.check_outcome("unknown", "LU refused quota")?;
 
-        self.hubs.network.kill(LUXEMBOURG)?;
+        self.hubs.network.kill_hub(LUXEMBOURG)?;
         self.hubs.network.start_stopped_hub(LUXEMBOURG)?;
         self.send_query(ESTONIA, &question)?.check_outcome("unknown", "LU refused quota")?;
         self.send_query(AUSTRIA, &question)?.check_outcome("match", "LU match")?;
@@ -321,9 +321,9 @@ impl MatchingScenario<'_> {
     }
 
     /// Checks that the auditor sees who queried whom and how often, but no value and no reason.
-    fn check_audit(&mut self, query: &Query) -> Result<()> {
-        let bundles = self.hubs.export("bundles")?;
-        let verdict = self.hubs.replay_bundles(&bundles, &[])?.verdict;
+    fn test_audit_hides_queried_values(&mut self, query: &Query) -> Result<()> {
+        let bundles = self.hubs.export_hub_bundles("bundles")?;
+        let verdict = self.hubs.check_bundles_pass_audit(&bundles, &[])?.verdict;
 
         let ask = |question: &[&str]| audit::run_query(self.hubs.programs, &bundles, &self.hubs.id, question);
         let listed = ask(&["matches", "--json"])?;
@@ -362,7 +362,7 @@ fn check_listed_messages(listed: &str, query: &Query) -> Result<()> {
 }
 
 /// Checks that a hub has none of `needles` in its files, and does not know the value `unheld`.
-fn check_nothing_is_stored(hub: Hub<'_>, needles: &Path, unheld: &str) -> Result<()> {
+fn check_queried_values_not_stored(hub: Hub<'_>, needles: &Path, unheld: &str) -> Result<()> {
     let name = &hub.site.name;
     let files = find_files_containing_needles(needles, &hub.site.directory)?;
     ensure!(files.is_empty(), "{name} has an asked value in {files}");
@@ -380,7 +380,7 @@ fn find_files_containing_needles(needles: &Path, path: &Path) -> Result<String> 
 
 /// Counts the objects and queue items in which `cresset subject find` finds a value.
 fn count_occurrences(hub: Hub<'_>, value: &str) -> Result<usize> {
-    let output = hub.run(&["--json", "subject", "find", value], &[0, NOT_FOUND])?;
+    let output = hub.run_cli(&["--json", "subject", "find", value], &[0, NOT_FOUND])?;
     let report: Value = serde_json::from_slice(&output.stdout)?;
     ["objects", "items"].iter().map(|list| report[list].as_array().map(Vec::len).context("no such list")).sum()
 }

@@ -35,7 +35,7 @@ pub(super) struct PythonClientRunner<'a> {
 
 impl PythonClientRunner<'_> {
     /// Runs a script with `plan` as its input, after adding the hub's URL and certificate.
-    pub(super) fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
+    pub(super) fn run_script<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
         (plan["url"], plan["ca"]) = api_url_and_certificate(&self.hub);
         let file = self.directory.join(name);
         let plan_file = self.directory.join(format!("{name}.json"));
@@ -64,7 +64,7 @@ pub(super) struct TestAccountCredentials {
 }
 
 /// Adds an account, and returns its description for the client script.
-pub(super) fn add_reader_account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
+pub(super) fn add_reader_with_expectations(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
     let added = add_account(hub, name, options)?;
 
     let sees_secret = sees.contains(&"strict");
@@ -105,11 +105,11 @@ pub(super) fn add_account_in_organisation(
 ) -> Result<TestAccountCredentials> {
     let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
     arguments.extend(options.split_whitespace());
-    let output = hub.run(&arguments, &[0])?;
+    let output = hub.run_cli(&arguments, &[0])?;
     serde_json::from_slice(&output.stdout).context("no key for the account")
 }
 
 /// Records a skipped check, or fails if `CRESSET_REQUIRE` lists the requirement.
-pub(super) fn skip_check(what: &str, requirement: &str) -> Result<()> {
+pub(super) fn skip_check_unless_required(what: &str, requirement: &str) -> Result<()> {
     crate::skip::report_skip_or_fail("scenario national", what, requirement)
 }

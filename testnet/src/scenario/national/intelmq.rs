@@ -13,13 +13,13 @@ const COLLECTS: (&str, &str) = ("intelmq_collects.py", include_str!("../../../cl
 const EXCHANGES: (&str, &str) = ("intelmq_exchanges.py", include_str!("../../../clients/intelmq_exchanges.py"));
 
 /// Sends at the client's hub and collects at the other, which has published the event of all layers.
-pub(super) fn check_exchange(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
+pub(super) fn test_exchange_between_hubs(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
     let sender = add_account(&client.hub, "output@hub.example", "--kind organisation --publishes")?;
     let collector = add_account(other_hub, "collector@other.example", "--kind organisation --read-only")?;
     let (url, ca) = api_url_and_certificate(other_hub);
     let other = json!({ "url": url, "ca": ca, "key": collector.key, "country": other_hub.site.country });
     let plan = json!({ "key": sender.key, "other": other, "value": fixture::layer_value("green") });
-    let output: CollectorScriptOutput = client.run(EXCHANGES, plan)?;
+    let output: CollectorScriptOutput = client.run_script(EXCHANGES, plan)?;
     story.print_text(&format!(
         "{} of 5 events arrived, each once: two attackers, and a victim of that country.",
         output.collected
@@ -27,7 +27,7 @@ pub(super) fn check_exchange(story: &StepReporter, client: &PythonClientRunner<'
     Ok(())
 }
 
-pub(super) fn check_collector(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+pub(super) fn test_collector(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let collector = add_account(&client.hub, "intelmq@hub.example", "--kind organisation")?;
     let other = add_account_in_organisation(&client.hub, "Grid SOC", "soc@grid.example", "--kind constituent")?;
     let plan = json!({
@@ -36,7 +36,7 @@ pub(super) fn check_collector(story: &StepReporter, client: &PythonClientRunner<
         "event": events.layered,
         "values": [fixture::layer_value("green"), fixture::layer_value("strict")],
     });
-    let output: CollectorScriptOutput = client.run(COLLECTS, plan)?;
+    let output: CollectorScriptOutput = client.run_script(COLLECTS, plan)?;
     ensure!(output.collected == 1, "{} events were collected", output.collected);
     story.print_text("It found what an analyst had tagged for it, and tagged it as done. Nobody else sees these tags.");
     Ok(())

@@ -16,7 +16,7 @@ struct InvalidEventsScriptOutput {
 }
 
 /// Publishes at the client's hub, and searches at the other.
-pub(super) fn check_invalid_events_load(
+pub(super) fn test_invalid_events_load(
     story: &StepReporter,
     client: &PythonClientRunner<'_>,
     elsewhere: &Hub<'_>,
@@ -28,7 +28,7 @@ pub(super) fn check_invalid_events_load(
     };
     let writer = account(&client.hub, "--kind organisation --publishes")?;
     let reader = account(elsewhere, "--kind organisation")?;
-    let InvalidEventsScriptOutput { loaded } = client.run(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
+    let InvalidEventsScriptOutput { loaded } = client.run_script(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
     story.print_text(&format!("PyMISP loaded {loaded} results."));
     Ok(())
 }

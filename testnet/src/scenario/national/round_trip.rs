@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{PythonClientRunner, add_account, api_url_and_certificate, skip_check};
+use super::{PythonClientRunner, add_account, api_url_and_certificate, skip_check_unless_required};
 use crate::hub::Hub;
 use crate::story::StepReporter;
 
@@ -23,14 +23,14 @@ struct RoundTripScriptOutput {
 }
 
 /// The script does the comparison, and lists each allowed difference with its reason.
-pub(super) fn check_round_trip(
+pub(super) fn test_corpus_round_trip(
     story: &StepReporter,
     client: &PythonClientRunner<'_>,
     elsewhere: &Hub<'_>,
 ) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(CORPUS);
     if !corpus.is_dir() {
-        return skip_check("the shared corpus", "data");
+        return skip_check_unless_required("the shared corpus", "data");
     }
 
     let server = |hub: &Hub<'_>, options: &str| -> Result<Value> {
@@ -42,7 +42,7 @@ pub(super) fn check_round_trip(
     let reader = server(elsewhere, "--kind organisation")?;
 
     let RoundTripScriptOutput { events, values } =
-        client.run(PROGRAM, json!({ "corpus": corpus, "writer": writer, "reader": reader }))?;
+        client.run_script(PROGRAM, json!({ "corpus": corpus, "writer": writer, "reader": reader }))?;
     ensure!(events == EVENTS, "{events} events came through, and the corpus has {EVENTS}");
     story.print_text(&format!("{events} events with {values} values came out as they went in."));
     Ok(())

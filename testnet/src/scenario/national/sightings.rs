@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     ARRIVAL_DEADLINE, GROUP, ORGANISATION, PythonClientRunner, TestAccountCredentials, add_account,
-    api_url_and_certificate, skip_check,
+    api_url_and_certificate, skip_check_unless_required,
 };
 use crate::eventually::poll_until_some;
 use crate::fixture;
@@ -47,7 +47,7 @@ struct SightingScriptOutput {
 /// Checks a hub against two real tools. A PyMISP script reports sightings ("we saw this value") of `event`, which
 /// must reach the hub `owner` that published it, but no unauthorised account. Then the intrusion detector Suricata
 /// must load the rules that the hub generates.
-pub(super) fn check_sightings_and_rules(
+pub(super) fn test_sightings_and_rules(
     story: &StepReporter,
     client: &PythonClientRunner<'_>,
     owner: &Hub<'_>,
@@ -65,7 +65,7 @@ pub(super) fn check_sightings_and_rules(
     // The script checks who sees the sightings, and saves the hub's rules in this file.
     let rules = client.directory.join("cresset.rules");
     let value = fixture::layer_value;
-    let output: SightingScriptOutput = client.run(
+    let output: SightingScriptOutput = client.run_script(
         PROGRAM,
         json!({
             "analyst": analyst.key,
@@ -94,7 +94,7 @@ pub(super) fn check_sightings_and_rules(
 fn add_unrelated_constituent(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
     let options = ["--organisation", "Shop", "--kind", "constituent"];
     let output =
-        hub.run(&[["--json", "account", "add", "sensors@shop.example"].as_slice(), &options].concat(), &[0])?;
+        hub.run_cli(&[["--json", "account", "add", "sensors@shop.example"].as_slice(), &options].concat(), &[0])?;
     serde_json::from_slice(&output.stdout).context("no key for the outsider")
 }
 
@@ -121,7 +121,7 @@ fn validate_rules_with_suricata(story: &StepReporter, rules: &Path, directory: &
     ensure!(count == RULES, "{count} rules instead of {RULES}:\n{text}");
 
     if Command::new(SURICATA).arg("-V").output().is_err() {
-        return skip_check("Suricata (Debian package `suricata`)", SURICATA);
+        return skip_check_unless_required("Suricata (Debian package `suricata`)", SURICATA);
     }
     let mut test = Command::new(SURICATA);
     test.args(["-T", "--init-errors-fatal", "-l"]).arg(directory).arg("-S").arg(rules);

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Events, PythonClientRunner, add_reader_account, skip_check};
+use super::{Events, PythonClientRunner, add_reader_with_expectations, skip_check_unless_required};
 use crate::fixture;
 use crate::story::StepReporter;
 
@@ -21,13 +21,13 @@ const READERS: [(&str, &str, &[&str]); 3] = [
     ("stix@shop.example", "--kind constituent", &["clear", "green"]),
 ];
 
-pub(super) fn check_stix_bundles(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+pub(super) fn test_reading_stix_bundles(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let schemas = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(SCHEMAS);
     if !schemas.is_dir() {
-        return skip_check("the schemas of STIX 2.1", "data");
+        return skip_check_unless_required("the schemas of STIX 2.1", "data");
     }
 
-    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_account(&client.hub, name, options, sees));
+    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_with_expectations(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
         "event": events.layered,
@@ -35,7 +35,7 @@ pub(super) fn check_stix_bundles(story: &StepReporter, client: &PythonClientRunn
         "schemas": schemas,
     });
 
-    let StixScriptOutput { accounts, objects } = client.run(READS, plan)?;
+    let StixScriptOutput { accounts, objects } = client.run_script(READS, plan)?;
     ensure!(accounts == READERS.len() && objects > 0, "{accounts} accounts read {objects} objects");
     story.print_text(&format!(
         "{accounts} accounts, {objects} objects of everything at the hub: valid, complete, and marked."

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::token;
-use crate::topology::{keystore_toml, make_token_folder};
+use crate::topology::{keystore_toml, create_directory_with_pin};
 
 const TOKEN_LABEL: &str = "second-token";
 const LOG_KEYS: (&str, &str) = CHANGES[0];
@@ -22,8 +22,8 @@ impl RenewalScenario<'_> {
         // Create an empty software token to stand in for the new device.
         let site = &self.topology.hubs[AUSTRIA];
         let new_token = self.topology.root.join(TOKEN_LABEL);
-        make_token_folder(&new_token)?;
-        token::create(self.programs, &new_token, TOKEN_LABEL)?;
+        create_directory_with_pin(&new_token)?;
+        token::configure_and_initialise_token(self.programs, &new_token, TOKEN_LABEL)?;
 
         // Both tokens are attached: the old one as `[former_keys]`, the new one as `[keys]`.
         let old_config = std::fs::read_to_string(site.config_file())?;
@@ -54,14 +54,14 @@ impl RenewalScenario<'_> {
         self.drop_old_tls_key(network, in_use + 1)?;
 
         network.wait_for(AUSTRIA, "the old token to be free", CHANGE_DEADLINE, |hub| {
-            let doctor = hub.run(&["doctor"], &[0, 1])?;
+            let doctor = hub.run_cli(&["doctor"], &[0, 1])?;
             Ok((doctor.status.success() && String::from_utf8_lossy(&doctor.stdout).contains(NOT_NEEDED)).then_some(()))
         })
     }
 
     fn restart_with_config(&self, network: &mut Network<'_>, tokens: &[&Path], config: &str) -> Result<()> {
         let site = &self.topology.hubs[AUSTRIA];
-        network.stop(AUSTRIA)?;
+        network.stop_hub(AUSTRIA)?;
         std::fs::write(site.config_file(), config)?;
         token::write_configuration(&token::configuration_file(&site.directory), tokens)?;
         network.start_stopped_hub(AUSTRIA)?;

@@ -38,7 +38,7 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     }
 
     /// Applies a failure to randomly chosen hubs.
-    pub(super) fn apply_to_random_hubs(
+    pub(super) fn apply_failure_to_random_hubs(
         &mut self,
         title: &str,
         rounds: usize,
@@ -67,30 +67,30 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     }
 
     /// Only `db/` comes from the backup, as the guide says.
-    pub(super) fn restore_old_database(&mut self, victim: usize) -> Result<String> {
-        self.restore_from_backup(victim, |backup, data| disk::restore(&backup.join("db"), &data.join("db")))
+    pub(super) fn test_restoring_old_database(&mut self, victim: usize) -> Result<String> {
+        self.test_recovery_from_stale_backup(victim, |backup, data| disk::replace_directory_with_copy(&backup.join("db"), &data.join("db")))
     }
 
     /// Restores the fence together with the database, so that only a peer can detect the rollback.
-    pub(super) fn restore_old_directory(&mut self, victim: usize) -> Result<String> {
-        self.restore_from_backup(victim, disk::restore)
+    pub(super) fn test_restoring_old_directory(&mut self, victim: usize) -> Result<String> {
+        self.test_recovery_from_stale_backup(victim, disk::replace_directory_with_copy)
     }
 
-    fn restore_from_backup(&mut self, victim: usize, restore: impl Fn(&Path, &Path) -> Result<()>) -> Result<String> {
-        let backup = self.backup(victim)?;
-        let before = self.publish(victim)?;
-        self.network.wait_until_equal()?;
+    fn test_recovery_from_stale_backup(&mut self, victim: usize, restore: impl Fn(&Path, &Path) -> Result<()>) -> Result<String> {
+        let backup = self.take_cold_backup(victim)?;
+        let before = self.publish_test_events(victim)?;
+        self.network.wait_until_synchronised()?;
 
-        self.network.kill(victim)?;
+        self.network.kill_hub(victim)?;
         restore(&backup.join("data"), &self.topology.hubs[victim].data_directory())?;
-        disk::remove(&backup)?;
+        disk::remove_directory(&backup)?;
 
         let began = Instant::now();
         self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
         let downtime = began.elapsed();
 
-        self.check_nothing_lost(victim, &before)?;
+        self.publish_and_check_nothing_lost(victim, &before)?;
         Ok(format!(
             "recovered {} newer leaves; signing again after {:.1} s",
             before.leaf_hashes().len(),
@@ -98,35 +98,35 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         ))
     }
 
-    pub(super) fn check_recovery_after_total_crash(&mut self, victim: usize) -> Result<String> {
-        let before = self.publish(victim)?;
+    pub(super) fn test_recovery_after_total_crash(&mut self, victim: usize) -> Result<String> {
+        let before = self.publish_test_events(victim)?;
         let began = Instant::now();
         self.network.kill_and_restart_all()?;
         self.network.wait_until_connected()?;
         let downtime = began.elapsed();
-        self.check_nothing_lost(victim, &before)?;
+        self.publish_and_check_nothing_lost(victim, &before)?;
         Ok(format!("published last; all sign again after {:.1} s", downtime.as_secs_f64()))
     }
 
     /// Stops a hub, copies its directory with keys and data, starts it again.
-    pub(super) fn backup(&mut self, victim: usize) -> Result<PathBuf> {
+    pub(super) fn take_cold_backup(&mut self, victim: usize) -> Result<PathBuf> {
         let backup = self.topology.root.join(self.next_unique_name("backup"));
-        self.network.stop(victim)?;
-        disk::copy(&self.topology.hubs[victim].directory, &backup)?;
+        self.network.stop_hub(victim)?;
+        disk::copy_directory(&self.topology.hubs[victim].directory, &backup)?;
         self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
         Ok(backup)
     }
 
-    pub(super) fn publish(&mut self, victim: usize) -> Result<AcknowledgedPublishes> {
+    pub(super) fn publish_test_events(&mut self, victim: usize) -> Result<AcknowledgedPublishes> {
         let name = self.next_unique_name("accident");
-        publish(self.network, victim, &self.topology.root, &name)
+        publish_test_events(self.network, victim, &self.topology.root, &name)
     }
 
     /// The hub publishes again, everybody holds the same logs, and nothing acknowledged before is lost.
-    pub(super) fn check_nothing_lost(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
-        let after = self.publish(victim)?;
-        self.network.wait_until_equal()?;
+    pub(super) fn publish_and_check_nothing_lost(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
+        let after = self.publish_test_events(victim)?;
+        self.network.wait_until_synchronised()?;
         crash::check_acknowledged_data_present(self.network, victim, before)?;
         crash::check_acknowledged_data_present(self.network, victim, &after)
     }
@@ -138,7 +138,7 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
 }
 
 /// Publishes a few small events, and fails unless they are acknowledged.
-pub(super) fn publish(network: &Network<'_>, n: usize, directory: &Path, name: &str) -> Result<AcknowledgedPublishes> {
+pub(super) fn publish_test_events(network: &Network<'_>, n: usize, directory: &Path, name: &str) -> Result<AcknowledgedPublishes> {
     let mut promises = AcknowledgedPublishes::default();
     for file in crash::write_events(directory, name, EVENTS)? {
         promises.objects.extend(network.hub(n).publish(&file, &["--lane", "urgent"])?.objects);

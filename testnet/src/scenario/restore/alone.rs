@@ -38,16 +38,16 @@ pub(super) fn run_lone_hub_crashes(
 /// Kills and restarts the only hub, and checks that its log keeps every entry and grows.
 fn crash_and_check_log_continues(network: &mut Network<'_>) -> Result<()> {
     let hub = network.hub(0);
-    let before = hub.leaves(&hub.site.country)?;
-    network.kill(0)?;
+    let before = hub.fetch_all_leaves(&hub.site.country)?;
+    network.kill_hub(0)?;
     network.start_stopped_hub(0)?;
 
     // Nothing is published, but the hub's periodic heartbeat adds an entry. Wait until a new one is signed.
     network.wait_for(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
-        let signed = hub.status()?.signed_size;
+        let signed = hub.fetch_status()?.signed_size;
         Ok((signed > before.len() as u64).then_some(()))
     })?;
 
-    ensure!(hub.leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
+    ensure!(hub.fetch_all_leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::accidents::publish;
+use super::accidents::publish_test_events;
 use crate::crash;
 use crate::disk;
 use crate::network::Network;
@@ -41,10 +41,10 @@ pub(super) fn run_fork_recovery_rounds(
 
             // Move to a new log, after which those objects must reach every hub.
             let recovery = fork_recovery::start_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
-            wait_until_everywhere(network, &orphaned)?;
+            wait_for_objects_everywhere(network, &orphaned)?;
 
             // The new log must itself survive a loss of data.
-            check_generation_survives_loss(topology, network, round)?;
+            test_generation_survives_loss(topology, network, round)?;
             story.print_table(&[vec![format!("{round:>3}"), name.clone(), format_recovery(&recovery)]]);
         }
         Ok(())
@@ -52,14 +52,14 @@ pub(super) fn run_fork_recovery_rounds(
 }
 
 /// Checks that the new generation of the log survives the loss of the data directory too.
-fn check_generation_survives_loss(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<()> {
-    let after = publish(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
+fn test_generation_survives_loss(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<()> {
+    let after = publish_test_events(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
     crash::check_acknowledged_data_present(network, VICTIM, &after)?;
     delete_data_and_recover(topology, network)?;
     crash::check_acknowledged_data_present(network, VICTIM, &after)?;
 
     // Publishing recreates the fence, without which an isolated hub never signs.
-    publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
+    publish_test_events(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
     Ok(())
 }
 
@@ -72,7 +72,7 @@ fn format_recovery(recovery: &fork_recovery::ForkRecoveryResult) -> String {
     )
 }
 
-fn wait_until_everywhere(network: &mut Network<'_>, orphaned: &crash::AcknowledgedPublishes) -> Result<()> {
+fn wait_for_objects_everywhere(network: &mut Network<'_>, orphaned: &crash::AcknowledgedPublishes) -> Result<()> {
     let hub_count = network.hubs().count();
     for object in &orphaned.objects {
         for n in 0..hub_count {
@@ -86,9 +86,9 @@ fn wait_until_everywhere(network: &mut Network<'_>, orphaned: &crash::Acknowledg
 
 /// Recovers with the original recovery file and welcome bundle, which know only the first log generation.
 fn delete_data_and_recover(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
-    network.wait_until_equal()?;
-    network.kill(VICTIM)?;
-    disk::remove(&topology.hubs[VICTIM].data_directory())?;
+    network.wait_until_synchronised()?;
+    network.kill_hub(VICTIM)?;
+    disk::remove_directory(&topology.hubs[VICTIM].data_directory())?;
     network.hub(VICTIM).recover()?;
     network.start_stopped_hub(VICTIM)?;
     network.wait_until_connected()
@@ -98,22 +98,22 @@ fn delete_data_and_recover(topology: &Topology, network: &mut Network<'_>) -> Re
 fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<crash::AcknowledgedPublishes> {
     let data = topology.hubs[VICTIM].data_directory();
     let backup = topology.root.join(format!("backup-fork-{round}"));
-    network.stop(VICTIM)?;
-    disk::copy(&data, &backup)?;
+    network.stop_hub(VICTIM)?;
+    disk::copy_directory(&data, &backup)?;
     network.start_stopped_hub(VICTIM)?;
     network.wait_until_connected()?;
 
     // The peers get one branch.
-    publish(network, VICTIM, &topology.root, &format!("before-fork-{round}"))?;
-    network.wait_until_equal()?;
+    publish_test_events(network, VICTIM, &topology.root, &format!("before-fork-{round}"))?;
+    network.wait_until_synchronised()?;
 
     // With no peer to tell it of that branch, the restored hub signs another.
     network.stop_all()?;
-    disk::restore(&backup, &data)?;
+    disk::replace_directory_with_copy(&backup, &data)?;
     network.start_stopped_hub(VICTIM)?;
     network
-        .wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))?;
-    let orphaned = publish(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
+        .wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.fetch_status()?.gate == "open").then_some(())))?;
+    let orphaned = publish_test_events(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
 
     restart_peers_until_fork_is_noticed(topology, network)?;
     Ok(orphaned)
@@ -123,7 +123,7 @@ fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Resul
 fn restart_peers_until_fork_is_noticed(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
     (0..topology.hubs.len()).filter(|n| *n != VICTIM).try_for_each(|n| network.start_stopped_hub(n))?;
     network.wait_for(VICTIM, "the contradiction to be noticed", DEADLINE, |hub| {
-        ensure!(hub.status()?.gate != "open", "it still signs");
+        ensure!(hub.fetch_status()?.gate != "open", "it still signs");
         Ok(Some(()))
     })
 }

@@ -22,14 +22,14 @@ pub(super) struct BackedUpPublishes {
 
 impl RestoreScenario<'_, '_, '_> {
     /// A hub publishes, and the clock skips to the next ten-minute slot: after it all its private openings are at other hubs.
-    pub(super) fn wait_for_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<BackedUpPublishes> {
+    pub(super) fn publish_and_await_peer_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<BackedUpPublishes> {
         let story = self.story;
         story.run_step("Ten minutes later, other hubs have a backup of the private openings", || {
-            let objects = self.publish(victim)?;
-            let leaves = self.network.hub(victim).status()?.size;
+            let objects = self.publish_test_events(victim)?;
+            let leaves = self.network.hub(victim).fetch_status()?.size;
             clock.skip_a_slot()?;
             self.network.wait_for(victim, "the opening backup", BACKUP_DEADLINE, |hub| {
-                let status = hub.status()?;
+                let status = hub.fetch_status()?;
                 let done = status.backed_up;
                 let waiting = status.outbox;
                 ensure!(done >= leaves && waiting == 0, "backed up to {done} of {leaves}, {waiting} deliveries wait");
@@ -41,31 +41,31 @@ impl RestoreScenario<'_, '_, '_> {
 
     /// Deletes a hub's data directory, recovers it, and checks that no acknowledged object is lost. Returns a line
     /// for the report.
-    pub(super) fn check_recovery_of_deleted_directory(
+    pub(super) fn test_recovery_of_deleted_directory(
         &mut self,
         victim: usize,
         backed_up: &BackedUpPublishes,
     ) -> Result<String> {
-        let before = self.publish(victim)?;
-        self.network.wait_until_equal()?;
+        let before = self.publish_test_events(victim)?;
+        self.network.wait_until_synchronised()?;
 
-        self.network.kill(victim)?;
-        disk::remove(&self.topology.hubs[victim].data_directory())?;
+        self.network.kill_hub(victim)?;
+        disk::remove_directory(&self.topology.hubs[victim].data_directory())?;
         let began = Instant::now();
         let recovered = self.network.hub(victim).recover()?;
         let elapsed = began.elapsed();
-        check_openings_are_back(&recovered, backed_up)?;
+        check_backed_up_openings_recovered(&recovered, backed_up)?;
 
         self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
-        self.check_nothing_lost(victim, &before)?;
+        self.publish_and_check_nothing_lost(victim, &before)?;
         crash::check_acknowledged_data_present(self.network, victim, &backed_up.objects)?;
         Ok(format_recovery(&recovered, elapsed))
     }
 }
 
 /// Checks that the only missing openings, the private parts of log entries, are newer than the last backup.
-fn check_openings_are_back(recovered: &RecoverOutput, backed_up: &BackedUpPublishes) -> Result<()> {
+fn check_backed_up_openings_recovered(recovered: &RecoverOutput, backed_up: &BackedUpPublishes) -> Result<()> {
     if let Some((first, _)) = recovered.openings.missing.iter().find(|(first, _)| *first < backed_up.leaves) {
         bail!("the opening of leaf {first} is not back, though backups cover {} leaves", backed_up.leaves);
     }

@@ -55,9 +55,9 @@ impl RestoreScenarioPart {
 }
 
 /// Runs the selected parts, repeating each failure `rounds` times.
-pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreScenarioPart]) -> Result<()> {
+pub(crate) fn run_restore_scenario(directory: &Path, rounds: usize, seed: u64, only: &[RestoreScenarioPart]) -> Result<()> {
     // Disks are under test here, not tokens.
-    let programs = Programs::with_keys_in_files()?;
+    let programs = Programs::locate_without_token()?;
     let story = StepReporter::new();
     let wanted = |part: &RestoreScenarioPart| only.is_empty() || only.contains(part);
     let create = |hubs| Topology::create(&directory.join(format!("of-{hubs}")), hubs, OFFICERS);
@@ -122,20 +122,20 @@ fn run_part(
 ) -> Result<()> {
     use RestoreScenarioPart::*;
     match part {
-        Database => scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database),
-        Directory => scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory),
-        SecondNode => scenario.apply_to_random_hubs(SECOND_NODE, rounds, RestoreScenario::check_second_node_takeover),
+        Database => scenario.apply_failure_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::test_restoring_old_database),
+        Directory => scenario.apply_failure_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::test_restoring_old_directory),
+        SecondNode => scenario.apply_failure_to_random_hubs(SECOND_NODE, rounds, RestoreScenario::test_second_node_takeover),
         Everybody => {
-            scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::check_recovery_after_total_crash)
+            scenario.apply_failure_to_random_hubs(EVERYBODY, rounds, RestoreScenario::test_recovery_after_total_crash)
         }
         Deleted => {
             // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
             let victims = vec![LOSER; rounds];
 
             // The peers must hold its backup before its disk is deleted.
-            let backed_up = scenario.wait_for_backup(LOSER, clock)?;
+            let backed_up = scenario.publish_and_await_peer_backup(LOSER, clock)?;
             scenario.apply_failure_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
-                scenario.check_recovery_of_deleted_directory(victim, &backed_up)
+                scenario.test_recovery_of_deleted_directory(victim, &backed_up)
             })
         }
 
@@ -155,9 +155,9 @@ fn run_with_two_hubs(
     let mut network = Network::start_connected(programs, topology)?;
 
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
-    scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database)?;
-    scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory)?;
-    scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::check_recovery_after_total_crash)?;
+    scenario.apply_failure_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::test_restoring_old_database)?;
+    scenario.apply_failure_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::test_restoring_old_directory)?;
+    scenario.apply_failure_to_random_hubs(EVERYBODY, rounds, RestoreScenario::test_recovery_after_total_crash)?;
 
     check_one_root_per_size(story, &network, topology)?;
     network.stop_all()
@@ -173,11 +173,11 @@ fn check_one_root_per_size(story: &StepReporter, network: &Network<'_>, topology
         let mut bundles = Vec::new();
         for hub in network.hubs() {
             let bundle = topology.root.join(format!("bundle-{}", hub.site.country.to_lowercase()));
-            hub.export(&bundle)?;
+            hub.export_bundle(&bundle)?;
             bundles.push(bundle);
         }
 
-        let roots = audit::roots_by_size(&bundles)?;
+        let roots = audit::collect_checkpoint_roots(&bundles)?;
         if let Some(((origin, size), found)) = roots.iter().find(|(_, found)| found.len() > 1) {
             bail!("{origin} has {} roots for size {size}", found.len());
         }

@@ -38,8 +38,8 @@ const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
 /// End-to-end test that restoring a backup never silently lifts a restriction, such as a disabled account or a
 /// blocked peer. Runs every restricting command between a backup and a restore. The restriction must survive, or
 /// the restore must tell the operator to repeat it.
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = &Programs::with_keys_in_files()?;
+pub(crate) fn run_restrictions_scenario(directory: &Path) -> Result<()> {
+    let programs = &Programs::locate_without_token()?;
     let story = StepReporter::new();
 
     // A new command must not be forgotten, so first compare the cases with the program's commands.
@@ -54,19 +54,19 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let consortium = &founding::found_consortium(&story, programs, topology, None)?.consortium;
     let mut scenario = RestrictionsScenario::start(programs, topology, consortium)?;
     run_connected_cases(&story, &mut scenario, &connected)?;
-    story.run_step("Audit the time after the last loss", || scenario.check_audit_after_loss(consortium))?;
+    story.run_step("Audit the time after the last loss", || scenario.test_audit_after_loss(consortium))?;
 
     // These restrictions cut connections, so each gets a backup and a restore of its own.
     story.run_step("Suspend a hub, and lose everything", || {
         let officers = Officers { programs, topology, consortium, version: 2 };
-        scenario.check_suspension_returns(&officers, &suspension)
+        scenario.test_suspension_survives_total_loss(&officers, &suspension)
     })?;
     story.run_step("Cut the hub off, and lose its data directory", || {
         // One case needs a list that revokes Luxembourg's certificates. Here and above, 2 is the member list's
         // version.
         let list = founding::revoke_hub_certificates(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
         fs::copy(list, scenario.directory.join("issuing.crl"))?;
-        scenario.check_isolation_survives(&isolating)
+        scenario.test_isolation_survives_restore(&isolating)
     })?;
 
     scenario.network.stop_all()
@@ -78,7 +78,7 @@ fn run_connected_cases(
     scenario: &mut RestrictionsScenario<'_>,
     cases: &[RestrictionCase],
 ) -> Result<()> {
-    let applied = story.run_step("Back up, then apply the restrictions", || scenario.apply_cases(cases, "first"))?;
+    let applied = story.run_step("Back up, then apply the restrictions", || scenario.back_up_and_apply_cases(cases, "first"))?;
     let later = scenario.network.hub(AT).publish(&scenario.directory.join("later.json"), &[])?;
 
     // A contribution stays visible to the organisation of its author.
@@ -88,10 +88,10 @@ fn run_connected_cases(
 
     for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
         let title = format!("Restore and recover after the loss of: {loss:?}");
-        story.run_step(&title, || scenario.check_restore(&applied, &served, loss))?;
+        story.run_step(&title, || scenario.test_restrictions_survive_restore(&applied, &served, loss))?;
     }
     story.run_step("Withdraw an event that came back from other hubs", || {
-        scenario.check_withdrawal_names_recipients(&later.objects[0].uuid)
+        scenario.test_withdrawal_names_recipients(&later.objects[0].uuid)
     })
 }
 
@@ -147,7 +147,7 @@ impl<'a> RestrictionsScenario<'a> {
         let author = Client::create_account(&network.hub(AT), "author", "--kind constituent --contributes")?;
         let scenario = Self { network, clients, runtime: Runtime::new()?, directory: &topology.root };
 
-        scenario.runtime.block_on(author.push(fs::read_to_string(scenario.directory.join("submitted.json"))?))?;
+        scenario.runtime.block_on(author.push_event(fs::read_to_string(scenario.directory.join("submitted.json"))?))?;
         scenario.run_command("publish untouched.json")?;
         scenario.runtime.block_on(author.get("feeds/blocklist/text"))?;
         // Only what arrives in a later second counts as growth.
@@ -156,16 +156,16 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     /// Restores the first backup after `loss`, and checks that the restrictions hold and the same samples are `served`.
-    fn check_restore(
+    fn test_restrictions_survive_restore(
         &mut self,
         applied: &[AppliedRestrictionCase<'_>],
         served: &BTreeSet<&'static str>,
         loss: DataLossExtent,
     ) -> Result<()> {
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         let warnings = self.simulate_loss_and_restore(loss, "first")?;
-        self.recover(loss)?;
-        self.check_restrictions_hold(applied, loss, &warnings)?;
+        self.recover_and_start_hub(loss)?;
+        self.check_no_restriction_silently_undone(applied, loss, &warnings)?;
 
         let mut differing = &self.fetch_served_samples()? ^ served;
         differing.retain(|sample| !applied.iter().any(|case| case.may_serve_again(sample, loss)));
@@ -174,10 +174,10 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     /// Suspends Estonia, checks that Austria learns of it again after losing everything, and reinstates Estonia.
-    fn check_suspension_returns(&mut self, officers: &Officers<'_>, cases: &[RestrictionCase]) -> Result<()> {
+    fn test_suspension_survives_total_loss(&mut self, officers: &Officers<'_>, cases: &[RestrictionCase]) -> Result<()> {
         let file = self.directory.join("suspension");
         officers.suspend(0, &officers.topology.hubs[EE], &file)?;
-        let applied = self.apply_cases(cases, "second")?;
+        let applied = self.back_up_and_apply_cases(cases, "second")?;
         poll_until_some("LU to learn of it", DEADLINE, || {
             Ok(self.run_command("LU peers")?.contains("suspended").then_some(()))
         })?;
@@ -185,7 +185,7 @@ impl<'a> RestrictionsScenario<'a> {
         let warnings = self.simulate_loss_and_restore(DataLossExtent::Everything, "second")?;
         self.network.start_stopped_hub(AT)?;
         poll_until_some("the suspension to return", DEADLINE, || {
-            self.check_restrictions_hold(&applied, DataLossExtent::Everything, &warnings).map(Some)
+            self.check_no_restriction_silently_undone(&applied, DataLossExtent::Everything, &warnings).map(Some)
         })?;
 
         officers.reinstate(0, &file, &self.directory.join("reinstatement"))?;
@@ -193,21 +193,21 @@ impl<'a> RestrictionsScenario<'a> {
         self.network.wait_until_connected()
     }
 
-    fn check_isolation_survives(&mut self, cases: &[RestrictionCase]) -> Result<()> {
-        let applied = self.apply_cases(cases, "third")?;
+    fn test_isolation_survives_restore(&mut self, cases: &[RestrictionCase]) -> Result<()> {
+        let applied = self.back_up_and_apply_cases(cases, "third")?;
         let warnings = self.simulate_loss_and_restore(DataLossExtent::DataDirectory, "third")?;
         self.network.start_stopped_hub(AT)?;
-        self.check_restrictions_hold(&applied, DataLossExtent::DataDirectory, &warnings)
+        self.check_no_restriction_silently_undone(&applied, DataLossExtent::DataDirectory, &warnings)
     }
 
     /// Sets up the cases, makes a backup, and runs each command, which must change the result of its probe.
-    fn apply_cases<'c>(
+    fn back_up_and_apply_cases<'c>(
         &mut self,
         cases: &'c [RestrictionCase],
         backup: &str,
     ) -> Result<Vec<AppliedRestrictionCase<'c>>> {
-        let ids = cases.iter().map(|case| self.run_setup(case)).collect::<Result<Vec<_>>>()?;
-        self.network.wait_until_equal()?;
+        let ids = cases.iter().map(|case| self.run_setup_and_capture_id(case)).collect::<Result<Vec<_>>>()?;
+        self.network.wait_until_synchronised()?;
         self.run_command(&format!("backup {backup}"))?;
 
         let mut applied = Vec::new();
@@ -222,7 +222,7 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     /// Returns the value of `$ID`.
-    fn run_setup(&self, case: &RestrictionCase) -> Result<String> {
+    fn run_setup_and_capture_id(&self, case: &RestrictionCase) -> Result<String> {
         let mut id = String::new();
         for line in &case.setup {
             let output: Value = serde_json::from_str(&self.retry_command(&(line.replace("$ID", &id) + " --json"))?)?;
@@ -236,7 +236,7 @@ impl<'a> RestrictionsScenario<'a> {
 
     /// Stops the hub, deletes what is lost, and returns what `cresset restore` prints.
     fn simulate_loss_and_restore(&mut self, loss: DataLossExtent, backup: &str) -> Result<String> {
-        self.network.stop(AT)?;
+        self.network.stop_hub(AT)?;
         let data = self.network.hub(AT).site.data_directory();
         let consortium = fs::read_to_string(data.join("roster/consortium"))?;
 
@@ -250,7 +250,7 @@ impl<'a> RestrictionsScenario<'a> {
         Ok(output)
     }
 
-    fn recover(&mut self, loss: DataLossExtent) -> Result<()> {
+    fn recover_and_start_hub(&mut self, loss: DataLossExtent) -> Result<()> {
         let output = self.run_command("recover --recovery-key at/recovery.key")?;
         for warning in ["the journal in", "the national policy"] {
             ensure!(
@@ -262,7 +262,7 @@ impl<'a> RestrictionsScenario<'a> {
         self.network.wait_until_connected()
     }
 
-    fn check_restrictions_hold(
+    fn check_no_restriction_silently_undone(
         &self,
         applied: &[AppliedRestrictionCase<'_>],
         loss: DataLossExtent,
@@ -283,7 +283,7 @@ impl<'a> RestrictionsScenario<'a> {
         Ok(())
     }
 
-    fn check_withdrawal_names_recipients(&self, uuid: &str) -> Result<()> {
+    fn test_withdrawal_names_recipients(&self, uuid: &str) -> Result<()> {
         let output = self.run_command(&format!("withdraw {uuid} --class error --reason test"))?;
         let given = output.lines().find(|line| line.contains("given to")).context("no recipients are listed")?;
         ensure!(given.contains("LU") && given.contains("EE"), "a recipient is missing: {output}");
@@ -292,21 +292,21 @@ impl<'a> RestrictionsScenario<'a> {
         Ok(())
     }
 
-    fn check_audit_after_loss(&mut self, consortium: &str) -> Result<()> {
+    fn test_audit_after_loss(&mut self, consortium: &str) -> Result<()> {
         // The period must not begin in the second of a lost record.
         std::thread::sleep(Duration::from_secs(1));
         let since = jiff::Timestamp::now().as_second().to_string();
         self.run_command("policy adopt national.cedar --reason test")?;
         self.run_command("publish audited.json")?;
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
 
         let hub = self.network.hub(AT);
         let bundles = [self.directory.join("bundle")];
-        hub.export(&bundles[0])?;
+        hub.export_bundle(&bundles[0])?;
 
-        let whole = audit::replay_with(hub.programs, &bundles, consortium, &[])?;
+        let whole = audit::run_audit_replay_with_options(hub.programs, &bundles, consortium, &[])?;
         ensure!(whole.verdict == "INCOMPLETE", "the whole log is {}:{}", whole.verdict, whole.format_findings());
-        let period = audit::replay_with(hub.programs, &bundles, consortium, &["--since", &since])?;
+        let period = audit::run_audit_replay_with_options(hub.programs, &bundles, consortium, &["--since", &since])?;
         let is_clean = ["WITNESSED", "SIGNED-ONLY"].contains(&period.verdict.as_str());
         ensure!(is_clean, "the period is {}:{}", period.verdict, period.format_findings());
         Ok(())
@@ -316,7 +316,7 @@ impl<'a> RestrictionsScenario<'a> {
         Ok(match probe {
             Probe::Serves(sample) => self.fetch_served_samples()?.contains(sample),
             Probe::Accepts(account) => {
-                let request = self.clients[account].request(Method::GET, "servers/getVersion");
+                let request = self.clients[account].build_authenticated_request(Method::GET, "servers/getVersion");
                 self.runtime.block_on(async { request.send().await })?.status().is_success()
             }
             Probe::Prints(line, text) => self.run_command(&line.replace("$ID", id))?.contains(&text.replace("$ID", id)),

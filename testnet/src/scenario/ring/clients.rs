@@ -31,7 +31,7 @@ pub(super) const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 
 /// Pushes ever stricter versions of an event to the `first` hub, and checks what a server that pulls from the
 /// `second` keeps.
-pub(super) fn check_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
+pub(super) fn test_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
     let servers = MockMispServers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
     let author = &servers.all[0];
     let first = Client::create_default_account(first)?;
@@ -42,19 +42,19 @@ pub(super) fn check_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hu
         change(&mut event);
         event["timestamp"] = json!(u64::to_string(&time));
         author.publish(json!({ "Event": event }))?;
-        servers.push(author, &first)?;
+        servers.push_events_to_hub(author, &first)?;
 
-        check_pulled_copy(&servers, &second, &uuid, removed_count)?;
+        pull_until_copy_matches(&servers, &second, &uuid, removed_count)?;
     }
     Ok(())
 }
 
 /// Has the second server pull until its copy lacks the first `removed_count` of [`TEXTS`], and has the others.
-fn check_pulled_copy(servers: &MockMispServers, hub: &Client, uuid: &str, removed_count: usize) -> Result<()> {
+fn pull_until_copy_matches(servers: &MockMispServers, hub: &Client, uuid: &str, removed_count: usize) -> Result<()> {
     let reader = &servers.all[1];
     let copy =
         poll_until_some(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
-            servers.pull(reader, hub)?;
+            servers.pull_from_hub(reader, hub)?;
             Ok(reader.event(uuid).filter(|copy| has_only_remaining_texts(copy, removed_count)))
         })?;
     ensure!(removed_count > 0 || copy["distribution"] == "1", "connected communities became {}", copy["distribution"]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::load::percentile;
+use crate::load::compute_percentile_ms;
 use crate::story::StepReporter;
 
 /// Target p99 time from importing the statement to the disconnect. Only printed, because machines differ.
@@ -20,8 +20,8 @@ impl DisconnectTimes {
     }
 
     pub(super) fn print_summary(mut self, story: &StepReporter) -> Result<()> {
-        let median = percentile(&mut self.0, 50)?;
-        let p99 = percentile(&mut self.0, 99)?;
+        let median = compute_percentile_ms(&mut self.0, 50)?;
+        let p99 = compute_percentile_ms(&mut self.0, 99)?;
         let longest = self.0.iter().max().copied().unwrap_or_default().as_secs_f64() * 1_000.0;
         story.print_text(&format!(
             "From the push to the cut connection and refused streams, over {} pairs of a run and a hub: median {median:.0} ms, \

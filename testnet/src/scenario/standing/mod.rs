@@ -59,25 +59,25 @@ pub(crate) fn run_membership_scenario(directory: &Path, seed: u64) -> Result<()>
     // First the measures that can be undone, timing how soon the other hubs disconnect.
     let mut disconnect_times = DisconnectTimes::default();
     story.run_step("A suspended hub gets nothing, also after restarts", || {
-        scenario.check_suspension_survives_restart(&story, &mut disconnect_times)
+        scenario.test_suspension_survives_restart(&story, &mut disconnect_times)
     })?;
-    story.run_step("Officers suspend and reinstate hubs", || scenario.suspend_all(&story, disconnect_times))?;
+    story.run_step("Officers suspend and reinstate hubs", || scenario.suspend_and_reinstate_each_hub(&story, disconnect_times))?;
     story.run_step("Operators stop a hub, and releases", || {
-        emergency_controls::run(&story, &topology, scenario.network)
+        emergency_controls::test_emergency_controls(&story, &topology, scenario.network)
     })?;
 
     // Removal is final, so it comes last.
-    let removed = story.run_step("A quorum removes hubs", || scenario.remove_hubs(&story))?;
+    let removed = story.run_step("A quorum removes hubs", || scenario.remove_hubs_and_check_exclusion(&story))?;
     story.run_step("Logs of removed hubs stay verifiable", || {
-        check_audit_of_remaining_hubs(&story, &programs, directory, &founded.consortium, &mut network, &removed)
+        stop_removed_and_audit_remaining(&story, &programs, directory, &founded.consortium, &mut network, &removed)
     })?;
     network.stop_all()
 }
 
 /// Hub ids in hexadecimal, by number: log lines name them.
 fn fetch_hub_ids(network: &Network<'_>) -> Result<Vec<String>> {
-    let first = network.hub(0).peers()?;
-    let second = network.hub(1).peers()?;
+    let first = network.hub(0).fetch_peers()?;
+    let second = network.hub(1).fetch_peers()?;
     let id = |site: &crate::topology::HubSite| {
         let peer = first.iter().chain(&second).find(|peer| peer.country == site.country);
         peer.map(|peer| peer.hub.clone()).with_context(|| format!("nobody knows {}", site.name))
@@ -105,7 +105,7 @@ impl MembershipScenario<'_, '_> {
     /// Checks that restarting does not get a hub out of a suspension. Suspends the first hub, which must get only
     /// limited connections even after a restart, and must still lack what was published meanwhile once it is
     /// reinstated. Adds how soon its peers disconnected to `disconnect_times`.
-    fn check_suspension_survives_restart(
+    fn test_suspension_survives_restart(
         &mut self,
         story: &StepReporter,
         disconnect_times: &mut DisconnectTimes,
@@ -119,15 +119,15 @@ impl MembershipScenario<'_, '_> {
         let uuid = self.publish_during_suspension(publisher, victim)?;
 
         // Both sides restart, so that the suspension must come from disk.
-        self.network.stop(victim)?;
-        self.network.stop(neighbour)?;
+        self.network.stop_hub(victim)?;
+        self.network.stop_hub(neighbour)?;
         self.network.start_stopped_hub(victim)?;
         self.network.start_stopped_hub(neighbour)?;
         self.check_session_is_limited(victim, neighbour)?;
 
         // Once reinstated, it gets the log entries that it missed, but not their content.
         self.reinstate(&suspension)?;
-        self.network.wait_until_equal()?;
+        self.network.wait_until_synchronised()?;
         ensure!(
             self.network.hub(victim).fetch_object(&uuid)?.is_none(),
             "it opened what was published while it was suspended"
@@ -154,16 +154,16 @@ impl MembershipScenario<'_, '_> {
         let country = self.topology.hubs[victim].country.clone();
         self.network.wait_for(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
             let peer =
-                hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
+                hub.fetch_peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
             ensure!(peer.standing == "suspended", "it is {}", peer.standing);
             ensure!(peer.connection != "connected", "it has a full session");
             Ok((peer.connection == "limited").then_some(()))
         })?;
-        ensure!(self.network.hub(victim).status()?.peers == 0, "the suspended hub has full sessions");
+        ensure!(self.network.hub(victim).fetch_status()?.peers == 0, "the suspended hub has full sessions");
         Ok(())
     }
 
-    fn suspend_all(&mut self, story: &StepReporter, mut cuts: DisconnectTimes) -> Result<()> {
+    fn suspend_and_reinstate_each_hub(&mut self, story: &StepReporter, mut cuts: DisconnectTimes) -> Result<()> {
         // The first officer has already suspended the first hub.
         let mut pairs: Vec<(usize, usize)> =
             (0..HUBS).flat_map(|victim| (0..OFFICERS).map(move |officer| (victim, officer))).skip(1).collect();
@@ -199,7 +199,7 @@ impl MembershipScenario<'_, '_> {
     fn check_others_show_suspension(&self, victim: usize) -> Result<()> {
         let site = &self.topology.hubs[victim];
         for n in self.other_members(victim) {
-            let peers = self.network.hub(n).peers()?;
+            let peers = self.network.hub(n).fetch_peers()?;
             let peer = peers.iter().find(|peer| peer.country == site.country).context("the peer is not listed")?;
             let is_out = peer.standing == "suspended" && peer.connection != "connected";
             ensure!(is_out, "at hub {n} it is {}, {} (seed {})", peer.standing, peer.connection, self.seed);
@@ -218,7 +218,7 @@ impl MembershipScenario<'_, '_> {
     /// Removes several hubs from the consortium, one by one, and publishes an event after each removal. Checks that
     /// a removed hub stays disconnected even after a restart, and gets no later event. Prints how soon the others
     /// disconnected, and returns the indices of the removed hubs.
-    fn remove_hubs(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
+    fn remove_hubs_and_check_exclusion(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
         let mut disconnect_times = DisconnectTimes::default();
         let mut events = Vec::new();
 
@@ -229,7 +229,7 @@ impl MembershipScenario<'_, '_> {
             events.push(self.publish_after_removal(victim)?);
 
             // After a restart, the removed hub dials every peer again.
-            self.network.stop(victim)?;
+            self.network.stop_hub(victim)?;
             self.network.start_stopped_hub(victim)?;
         }
         disconnect_times.print_summary(story)?;
@@ -270,7 +270,7 @@ impl MembershipScenario<'_, '_> {
     /// Checks that a removed hub has no peers, and none of `later_events`.
     fn check_hub_is_excluded(&self, victim: usize, later_events: &[String]) -> Result<()> {
         let hub = self.network.hub(victim);
-        ensure!(hub.status()?.peers == 0, "{} is connected again", hub.site.name);
+        ensure!(hub.fetch_status()?.peers == 0, "{} is connected again", hub.site.name);
         for uuid in later_events {
             ensure!(hub.fetch_object(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
         }
@@ -313,7 +313,7 @@ impl MembershipScenario<'_, '_> {
 }
 
 /// Stops the `removed` hubs, and checks that the bundles of the others pass the audit.
-fn check_audit_of_remaining_hubs(
+fn stop_removed_and_audit_remaining(
     story: &StepReporter,
     programs: &Programs,
     directory: &Path,
@@ -323,12 +323,12 @@ fn check_audit_of_remaining_hubs(
 ) -> Result<()> {
     // A removed hub receives nothing, so it would never converge with the others.
     for victim in removed {
-        network.stop(*victim)?;
+        network.stop_hub(*victim)?;
     }
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
 
     let bundles = export_running_hubs(network, directory)?;
-    let replay = audit::replay(programs, &bundles, consortium, None)?;
+    let replay = audit::run_audit_replay(programs, &bundles, consortium, None)?;
     ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
     story.print_text(&format!(
         "{}: bundles of the {} hubs that stayed hold all {HUBS} logs.",
@@ -343,7 +343,7 @@ fn export_running_hubs(network: &Network<'_>, directory: &Path) -> Result<Vec<Pa
     let mut bundles = Vec::new();
     for n in network.running_hubs() {
         let bundle = directory.join(format!("bundle-{n}"));
-        network.hub(n).export(&bundle)?;
+        network.hub(n).export_bundle(&bundle)?;
         bundles.push(bundle);
     }
     Ok(bundles)

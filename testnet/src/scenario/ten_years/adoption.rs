@@ -19,10 +19,10 @@ const DAY_SECONDS: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 
 /// Unpacks the consortium of an old release from the directory `releases`, and takes it through key rotation, a new
 /// member, a new root and an audit.
-pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
+pub(crate) fn run_old_consortium_scenario(directory: &Path, releases: Option<&Path>) -> Result<()> {
     let release = releases.unwrap_or(Path::new("testnet/releases")).join(RELEASE);
     let UnpackedRelease { mut topology, programs, .. } =
-        UnpackedRelease::create(&Programs::with_keys_in_files()?, &std::path::absolute(release)?, directory)?;
+        UnpackedRelease::unpack_and_configure(&Programs::locate_without_token()?, &std::path::absolute(release)?, directory)?;
     topology.hubs.push(HubSite::create(directory, "PT", "Portugal")?);
     let clock = programs.clock.as_ref().context("the programs have no clock")?;
 
@@ -31,18 +31,18 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
         Consortium::adopt_unpacked_release(&programs, &topology, &story, PORTUGAL)
     })?;
     story.run_step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate_keys(&[LUXEMBOURG]))?;
-    story.run_step("Portugal joins, and gets history", || admit_portugal(&mut consortium, directory))?;
+    story.run_step("Portugal joins, and gets history", || admit_portugal_and_await_history(&mut consortium, directory))?;
     story
         .run_step("A new root, under which all certificates renew", || renew_under_new_root(&mut consortium, clock))?;
     story.run_step("The audit, from the first leaf", || {
-        wait_for_audit_confirmation(&story, &programs, &consortium, clock, directory)
+        advance_clock_and_await_audit(&story, &programs, &consortium, clock, directory)
     })?;
 
     consortium.network.stop_all()
 }
 
 /// Admits Portugal, and checks that it gets an event from before it joined.
-fn admit_portugal(consortium: &mut Consortium<'_>, directory: &Path) -> Result<()> {
+fn admit_portugal_and_await_history(consortium: &mut Consortium<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
     consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
     consortium.network.wait_for(AUSTRIA, "the event", DEADLINE, |hub| hub.fetch_object(&uuid))?;
@@ -62,7 +62,7 @@ fn renew_under_new_root(consortium: &mut Consortium<'_>, clock: &ShiftedClock) -
 }
 
 /// Waits until the audit confirms every log up to now.
-fn wait_for_audit_confirmation(
+fn advance_clock_and_await_audit(
     story: &StepReporter,
     programs: &Programs,
     consortium: &Consortium<'_>,
@@ -73,7 +73,7 @@ fn wait_for_audit_confirmation(
     clock.skip_a_slot()?;
     let bundles = directory.join("new-bundles");
     let partner = directory.join(PARTNER_ROSTER);
-    audit::wait_until_witnessed(programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
+    audit::export_bundles_until_witnessed(programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
     story.print_text("WITNESSED.");
     Ok(())
 }

@@ -43,7 +43,7 @@ impl<'a> Consortium<'a> {
     /// Founds a test consortium with the commands that the guide gives to people, and starts the service that
     /// issues certificates (the "desk"). It has no hubs yet. Fails if the founding took more manual steps than
     /// allowed, which keeps the procedure from growing unnoticed.
-    pub(super) fn found_without_hubs(
+    pub(super) fn create_without_hubs(
         programs: &'a Programs,
         topology: &'a Topology,
         story: &'a StepReporter,
@@ -135,7 +135,7 @@ impl<'a> Consortium<'a> {
         self.network.wait_until_connected()?;
 
         for officer in &self.officers {
-            self.connect_officer(officer, officer.role)?;
+            self.create_account_and_connect_officer(officer, officer.role)?;
         }
         self.check_and_print_task_effort("Set up working directories, the issuing service and accounts", 12, 11)
     }
@@ -144,7 +144,7 @@ impl<'a> Consortium<'a> {
     fn start_adopted_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
         self.network.start_stopped_hub(n)?;
         self.network.hub(n).import_roster(roster)?;
-        self.network.stop(n)?;
+        self.network.stop_hub(n)?;
 
         // Only now may the hub dial: the archived roster has the ports of another machine.
         let site = &self.topology.hubs[n];
@@ -155,7 +155,7 @@ impl<'a> Consortium<'a> {
 
     /// Admits the first `count` hubs. They join by file, because no hub runs that could carry their requests.
     pub(super) fn admit_first_hubs(&mut self, count: usize) -> Result<()> {
-        self.approve_first_requests(count)?;
+        self.create_and_approve_first_requests(count)?;
         for n in 0..count {
             self.finish_enrolment_by_file(n)?;
             self.network.start_stopped_hub(n)?;
@@ -163,12 +163,12 @@ impl<'a> Consortium<'a> {
         self.wait_for_next_roster()?;
         self.check_and_print_task_effort("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
 
-        self.officers.iter().try_for_each(|officer| self.connect_officer(officer, officer.role))?;
+        self.officers.iter().try_for_each(|officer| self.create_account_and_connect_officer(officer, officer.role))?;
         self.check_and_print_task_effort("Connect the officers to a hub", 6, 6)
     }
 
     /// Has the first `count` hubs request their enrolment, and the officers approve it.
-    fn approve_first_requests(&self, count: usize) -> Result<()> {
+    fn create_and_approve_first_requests(&self, count: usize) -> Result<()> {
         let [first, second, third] = &self.officers;
         let mut requests = String::new();
         let mut evidence = "--evidence".to_owned();
@@ -201,7 +201,7 @@ impl<'a> Consortium<'a> {
         self.work.run_pki(second, &format!("continue --evidence {act}"))?;
         self.work.run_pki(first, "continue")?;
         self.wait_for_next_roster()?;
-        self.wait_for_roster_at_desk()?;
+        self.await_roster_at_issuing_service()?;
 
         let hub = self.network.hub(n);
         let report = self.work.run_as_operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
@@ -213,7 +213,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Waits until the issuing service has the newest roster: it certifies only hubs that its roster lists.
-    fn wait_for_roster_at_desk(&mut self) -> Result<()> {
+    fn await_roster_at_issuing_service(&mut self) -> Result<()> {
         let accepted = format!("roster accepted version={}\n", self.roster_version);
         let log = self.issuing.directory.join("desk.log");
         self.network.wait_for(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
@@ -228,7 +228,7 @@ impl<'a> Consortium<'a> {
         let checked: Value = hub.run_json(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
         let fingerprint = checked["fingerprint"].as_str().context("the recovery key has no fingerprint")?;
         ensure!(String::from_utf8(report)?.contains(fingerprint), "`enrol finish` does not name the recovery key");
-        hub.run(&["enrol", "check-recovery-key", &foreign.to_string_lossy()], &[9]).map(drop)
+        hub.run_cli(&["enrol", "check-recovery-key", &foreign.to_string_lossy()], &[9]).map(drop)
     }
 
     /// Changes every key of these hubs in one roster version.
@@ -262,7 +262,7 @@ impl<'a> Consortium<'a> {
         self.check_and_print_task_effort("Rotate a hub's keys by file", 5, 4)?;
 
         self.start_issuing_service()?;
-        self.officers[..2].iter().try_for_each(|officer| self.use_account(officer))?;
+        self.officers[..2].iter().try_for_each(|officer| self.connect_officer_to_hub(officer))?;
         self.check_and_print_task_effort("Connect them and start the issuing service again", 3, 2)
     }
 
@@ -294,7 +294,7 @@ impl<'a> Consortium<'a> {
         self.work.pass_packet(&[&successor, first])?;
         self.work.run_pki(third, "continue")?;
         self.wait_for_next_roster()?;
-        self.connect_officer(&successor, "successor")?;
+        self.create_account_and_connect_officer(&successor, "successor")?;
         self.officers[1] = successor;
         self.check_and_print_task_effort("Replace an officer", 6, 4)
     }
@@ -392,17 +392,17 @@ impl<'a> Consortium<'a> {
         format!("renew --keys log,encryption,tls,authentication --recovery-out recovery-{}.key", self.roster_version)
     }
 
-    fn connect_officer(&self, officer: &Person, account: &str) -> Result<()> {
+    fn create_account_and_connect_officer(&self, officer: &Person, account: &str) -> Result<()> {
         let hub = self.network.hub(AUSTRIA);
         let line = format!("--json account add {account} --kind officer --organisation Consortium");
         let added: Value = serde_json::from_slice(&self.work.run_as_operator(hub, &line)?)?;
         let key = hub.site.directory.join("account.key");
         fs::write(&key, added["key"].as_str().context("`account add` printed no key")?)?;
         self.work.deliver_file(&key, &officer.directory)?;
-        self.use_account(officer)
+        self.connect_officer_to_hub(officer)
     }
 
-    fn use_account(&self, officer: &Person) -> Result<()> {
+    fn connect_officer_to_hub(&self, officer: &Person) -> Result<()> {
         let certificate =
             self.work.deliver_file(&self.topology.hubs[AUSTRIA].api_certificate_path(), &officer.directory)?;
         self.work

@@ -27,23 +27,23 @@ const QUARTER: i64 = 87;
 const TEN_YEARS: i64 = 3_653;
 
 /// Runs a consortium for ten years on a shifted clock, then checks that no event is lost and that the audit passes.
-pub(crate) fn run(directory: &Path) -> Result<()> {
-    let mut programs = Programs::with_any_token()?;
+pub(crate) fn run_ten_year_scenario(directory: &Path) -> Result<()> {
+    let mut programs = Programs::locate_with_optional_token()?;
     let topology = Topology::create(directory, FIRST_HUBS + 1, 0)?;
-    let clock = ShiftedClock::create(directory)?.for_all_programs();
+    let clock = ShiftedClock::create(directory)?.enable_for_all_programs();
     programs.clock = Some(clock.clone());
     let story = StepReporter::new();
 
     let consortium = story.run_step("Found the consortium", || {
-        let mut consortium = Consortium::found_without_hubs(&programs, &topology, &story)?;
+        let mut consortium = Consortium::create_without_hubs(&programs, &topology, &story)?;
         consortium.admit_first_hubs(FIRST_HUBS)?;
         Ok(consortium)
     })?;
 
     let mut timeline = Timeline { consortium, clock, day: 0, events: Vec::new() };
-    run_years(&story, &mut timeline)?;
+    simulate_ten_years(&story, &mut timeline)?;
     story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut timeline))?;
-    story.run_step("The audit", || wait_for_audit_confirmation(&story, &programs, &timeline, directory))?;
+    story.run_step("The audit", || advance_clock_and_await_audit(&story, &programs, &timeline, directory))?;
 
     timeline.consortium.network.stop_all()
 }
@@ -51,13 +51,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 /// Plays ten years of a consortium's life by moving the hubs' clock forward. Most years bring something that it
 /// must survive, such as a new member or an expiring certificate. In the routine part of a year, some quarters pass,
 /// the hubs share events, and all keys rotate.
-fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
+fn simulate_ten_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     // The members change.
     story.run_step("Year 1: certificates renew, and each hub rotates its keys", || timeline.run_first_year())?;
-    story.run_step("Year 2: France joins", || timeline.admit_late_member())?;
+    story.run_step("Year 2: France joins", || timeline.simulate_year_with_new_member())?;
     story.run_step("Year 3: an officer is replaced", || {
         timeline.consortium.replace_officer()?;
-        timeline.finish_year(4)
+        timeline.simulate_rest_of_year(4)
     })?;
 
     // The certificate authorities fail, and are renewed.
@@ -65,18 +65,18 @@ fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     story.run_step("Year 5: the issuing CA gets a new certificate", || {
         timeline.advance_quarters(2)?;
         timeline.consortium.renew_issuing_ca()?;
-        timeline.finish_year(2)
+        timeline.simulate_rest_of_year(2)
     })?;
-    story.run_step("Year 6", || timeline.finish_year(4))?;
+    story.run_step("Year 6", || timeline.simulate_rest_of_year(4))?;
     story.run_step("Year 7: Estonia is away for half a year, and misses a new root", || {
         timeline.simulate_long_absence()
     })?;
-    story.run_step("Year 8", || timeline.finish_year(4))?;
+    story.run_step("Year 8", || timeline.simulate_rest_of_year(4))?;
 
     // The signed member list (roster) runs out.
     story.run_step("Year 9: the officers let the roster expire", || timeline.simulate_expired_roster())?;
     story.run_step("Year 10", || {
-        timeline.finish_year(4)?;
+        timeline.simulate_rest_of_year(4)?;
 
         // A test quarter is a little shorter than a real one, so add quarters until ten full years have passed.
         timeline.advance_quarters((TEN_YEARS - timeline.day) / QUARTER + 1)?;
@@ -96,7 +96,7 @@ fn check_nothing_lost(story: &StepReporter, timeline: &mut Timeline<'_>) -> Resu
 }
 
 /// Waits until the audit confirms every log up to now.
-fn wait_for_audit_confirmation(
+fn advance_clock_and_await_audit(
     story: &StepReporter,
     programs: &Programs,
     timeline: &Timeline<'_>,
@@ -105,7 +105,7 @@ fn wait_for_audit_confirmation(
     let until = timeline.clock.now()?.cast_unsigned();
     timeline.clock.skip_a_slot()?;
     let Consortium { network, id, .. } = &timeline.consortium;
-    audit::wait_until_witnessed(programs, network, &directory.join("bundles"), id, until, None)?;
+    audit::export_bundles_until_witnessed(programs, network, &directory.join("bundles"), id, until, None)?;
     story.print_text("WITNESSED.");
     Ok(())
 }
@@ -135,18 +135,18 @@ impl Timeline<'_> {
         self.consortium.rotate_keys_by_file(ESTONIA)
     }
 
-    fn admit_late_member(&mut self) -> Result<()> {
+    fn simulate_year_with_new_member(&mut self) -> Result<()> {
         self.events.iter_mut().for_each(|event| event.is_for_france = false);
         self.share_events()?;
         self.advance_quarters(1)?;
         self.consortium.admit_hub(FRANCE)?;
         self.wait_for_events()?;
-        self.finish_year(3)
+        self.simulate_rest_of_year(3)
     }
 
     fn simulate_issuing_service_outage(&mut self) -> Result<()> {
         self.consortium.stop_issuing_service()?;
-        self.expire_certificates(120, "cannot connect")?;
+        self.expire_certificates_and_check_warnings(120, "cannot connect")?;
         let hubs = self.consortium.network.running_hubs();
         self.consortium.trigger_and_await_new_certificates(&hubs, Consortium::start_issuing_service)?;
         self.consortium.check_and_print_task_effort(
@@ -155,17 +155,17 @@ impl Timeline<'_> {
             0,
         )?;
         self.share_events()?;
-        self.advance_days(60)?;
-        self.finish_year(2)
+        self.advance_days_and_await_renewal(60)?;
+        self.simulate_rest_of_year(2)
     }
 
     fn simulate_long_absence(&mut self) -> Result<()> {
-        self.consortium.network.stop(ESTONIA)?;
-        self.advance_days(61)?;
+        self.consortium.network.stop_hub(ESTONIA)?;
+        self.advance_days_and_await_renewal(61)?;
         self.consortium.replace_root()?;
         // After two rotations, Estonia's roster lists none of the TLS keys that its peers have.
         for _ in 0..2 {
-            self.advance_days(61)?;
+            self.advance_days_and_await_renewal(61)?;
             self.share_events()?;
             self.consortium.rotate_keys(&[AUSTRIA, LUXEMBOURG, FRANCE])?;
         }
@@ -175,37 +175,37 @@ impl Timeline<'_> {
         self.consortium.network.wait_until_connected()?;
         self.wait_for_events()?;
         self.consortium.check_and_print_task_effort("Return after 183 days", 0, 0)?;
-        self.finish_year(2)
+        self.simulate_rest_of_year(2)
     }
 
     fn simulate_expired_roster(&mut self) -> Result<()> {
         self.advance_quarters(4)?;
-        self.expire_certificates(91, "the roster has expired")?;
+        self.expire_certificates_and_check_warnings(91, "the roster has expired")?;
         let hubs = self.consortium.network.running_hubs();
         self.consortium.trigger_and_await_new_certificates(&hubs, Consortium::sign_pending_changes)?;
         self.consortium.check_and_print_task_effort("Renew the expired roster and certificates", 2, 0)?;
-        self.finish_year(0)
+        self.simulate_rest_of_year(0)
     }
 
     /// Restarts the hubs after `days` without renewal. Each must be cut off, and tell its operator why.
-    fn expire_certificates(&mut self, days: i64, cause: &str) -> Result<()> {
+    fn expire_certificates_and_check_warnings(&mut self, days: i64, cause: &str) -> Result<()> {
         let network = &mut self.consortium.network;
         let hubs = network.running_hubs();
         network.stop_all()?;
         self.day += days;
-        self.clock.set_ahead(self.day)?;
+        self.clock.set_offset_days(self.day)?;
         network.start_all()?;
 
         for n in hubs {
             network.wait_for(n, &format!("the warning `{cause}`"), DEADLINE, |hub| {
                 Ok(has_issuing_service_warning(&hub.run_json(&["status"])?, cause).then_some(()))
             })?;
-            ensure!(network.hub(n).status()?.peers == 0, "a hub has connected with an expired certificate");
+            ensure!(network.hub(n).fetch_status()?.peers == 0, "a hub has connected with an expired certificate");
         }
         Ok(())
     }
 
-    fn finish_year(&mut self, quarters: i64) -> Result<()> {
+    fn simulate_rest_of_year(&mut self, quarters: i64) -> Result<()> {
         self.advance_quarters(quarters)?;
         self.share_events()?;
         let hubs = self.consortium.network.running_hubs();
@@ -213,14 +213,14 @@ impl Timeline<'_> {
     }
 
     fn advance_quarters(&mut self, quarters: i64) -> Result<()> {
-        (0..quarters).try_for_each(|_| self.advance_days(QUARTER))
+        (0..quarters).try_for_each(|_| self.advance_days_and_await_renewal(QUARTER))
     }
 
     /// Moves the clock so far that every running hub must renew its certificate.
-    fn advance_days(&mut self, days: i64) -> Result<()> {
+    fn advance_days_and_await_renewal(&mut self, days: i64) -> Result<()> {
         self.day += days;
         let hubs = self.consortium.network.running_hubs();
-        self.consortium.trigger_and_await_new_certificates(&hubs, |_| self.clock.set_ahead(self.day))
+        self.consortium.trigger_and_await_new_certificates(&hubs, |_| self.clock.set_offset_days(self.day))
     }
 
     /// Every running hub publishes an event, and receives those of the others.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{GROUP, TransfersScenario, deliver_until};
+use super::{GROUP, TransfersScenario, deliver_files_until_probe_succeeds};
 use crate::answers::SearchCommandJson;
 use crate::consortium::{BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::eventually::poll_until_some;
@@ -68,13 +68,13 @@ impl Event {
     fn find_layers_at_hub(&self, hub: Hub<'_>) -> Result<String> {
         let mut answers = Vec::new();
         for command in [&["show", &self.uuid][..], &["list"], &["held"], &["review", "list"]] {
-            answers.extend(hub.run(&[&["--json"], command].concat(), &[0, NOT_FOUND])?.stdout);
+            answers.extend(hub.run_cli(&[&["--json"], command].concat(), &[0, NOT_FOUND])?.stdout);
         }
         let shown = self.find_layers_in_text(&String::from_utf8_lossy(&answers));
 
         let values = LAYERS.map(|(layer, _)| self.layer_value(layer));
         let search = Vec::from_iter(["--json", "search"].into_iter().chain(values.iter().map(String::as_str)));
-        let found: SearchCommandJson = serde_json::from_slice(&hub.run(&search, &[0, NOT_FOUND])?.stdout)?;
+        let found: SearchCommandJson = serde_json::from_slice(&hub.run_cli(&search, &[0, NOT_FOUND])?.stdout)?;
         let hits = LAYERS.iter().zip(&found.values).filter(|(_, value)| !value.objects.is_empty());
         let found = Vec::from_iter(hits.map(|((layer, _), _)| *layer)).join(" ");
         ensure!(found == shown, "{} shows `{shown}`, and finds `{found}`", hub.site.name);
@@ -95,7 +95,7 @@ impl TransfersScenario<'_> {
     /// Checks that each policy along the way filters what crosses to another consortium. Publishes two events whose
     /// values (layers) are restricted in different ways, and checks which layers each hub gets, and from whom.
     /// Returns the events for later steps.
-    pub(super) fn check_events_cross(&mut self) -> Result<Events> {
+    pub(super) fn test_policies_filter_transferred_events(&mut self) -> Result<Events> {
         let austria = self.west.hub(MEMBER);
         let luxembourg = self.west.hub(BRIDGE);
 
@@ -111,8 +111,8 @@ impl TransfersScenario<'_> {
 
         // Check what arrived where, and print it as a table.
         let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
-        rows.extend(self.check_layers(&events.member, MEMBER)?);
-        rows.extend(self.check_layers(&events.bridge, BRIDGE)?);
+        rows.extend(self.deliver_event_and_check_layers(&events.member, MEMBER)?);
+        rows.extend(self.deliver_event_and_check_layers(&events.bridge, BRIDGE)?);
         self.story.print_table(&rows);
 
         self.check_origins(&events)?;
@@ -120,10 +120,10 @@ impl TransfersScenario<'_> {
     }
 
     /// Delivers an event of the west's hub `owner` on both routes, and checks its layers at each hub. Returns rows for a table.
-    fn check_layers(&mut self, event: &Event, owner: usize) -> Result<Vec<Vec<String>>> {
+    fn deliver_event_and_check_layers(&mut self, event: &Event, owner: usize) -> Result<Vec<Vec<String>>> {
         let find_event = |hub: Hub<'_>| hub.fetch_object(&event.uuid);
-        deliver_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", find_event)?;
-        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", find_event)?;
+        deliver_files_until_probe_succeeds(&self.bridge, (&mut self.north.network, MEMBER), "the event", find_event)?;
+        deliver_files_until_probe_succeeds(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", find_event)?;
 
         // The two senders are a positive control: they must have the layers that may not cross.
         let expectations: [(&Consortium<'_>, usize, &str); 5] = [
@@ -179,12 +179,12 @@ impl TransfersScenario<'_> {
         Ok(event)
     }
 
-    pub(super) fn check_withdrawal_crosses(&mut self, events: &Events) -> Result<()> {
+    pub(super) fn test_withdrawal_crosses(&mut self, events: &Events) -> Result<()> {
         let uuid = &events.member.uuid;
         withdrawal::withdraw(self.west.hub(MEMBER), uuid, "personal-data", "it names a customer")?;
         for (spool, side) in [(&self.bridge, &mut self.north), (&self.air_gap, &mut self.inside)] {
             let is_gone = |hub: Hub<'_>| Ok(hub.fetch_object(uuid)?.is_none().then_some(()));
-            deliver_until(spool, (&mut side.network, MEMBER), "the withdrawal", is_gone)?;
+            deliver_files_until_probe_succeeds(spool, (&mut side.network, MEMBER), "the withdrawal", is_gone)?;
             side.wait_for_withdrawal(uuid)?;
             for hub in side.network.hubs() {
                 ensure!(events.member.find_layers_at_hub(hub)?.is_empty(), "{} still has values of it", hub.site.name);
@@ -197,14 +197,14 @@ impl TransfersScenario<'_> {
     }
 
     /// Checks that the north's auditor can verify where the events came from, and follow one across the bridge.
-    pub(super) fn check_audit(&mut self, events: &Events) -> Result<()> {
-        let west = self.west.export("bundles")?;
-        let north = self.north.export("bundles")?;
-        self.west.replay_bundles(&west, &[])?;
+    pub(super) fn export_and_audit_both_consortia(&mut self, events: &Events) -> Result<()> {
+        let west = self.west.export_hub_bundles("bundles")?;
+        let north = self.north.export_hub_bundles("bundles")?;
+        self.west.check_bundles_pass_audit(&west, &[])?;
 
         // The west's roster alone is enough to verify the origins.
         let replay =
-            self.north.replay_bundles(&north, &[&format!("--partner-roster={}", self.west.roster().display())])?;
+            self.north.check_bundles_pass_audit(&north, &[&format!("--partner-roster={}", self.west.roster_path().display())])?;
         let report = &replay.section("transfers")[0];
         ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
 
@@ -216,7 +216,7 @@ impl TransfersScenario<'_> {
 
     /// Checks that with the west's bundles, the auditor also finds the sender's records.
     fn check_sender_records(&self, north: &[PathBuf], west: &[PathBuf]) -> Result<()> {
-        let joint_report: Value = serde_json::from_str(&self.ask_joint_audit(north, west, &["replay", "--json"])?)?;
+        let joint_report: Value = serde_json::from_str(&self.run_joint_audit_query(north, west, &["replay", "--json"])?)?;
         let verdict = &joint_report["verdict"];
         let transfer = &joint_report["transfers"][0];
         let is_clean = verdict == "WITNESSED" || verdict == "SIGNED-ONLY";
@@ -228,7 +228,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Asks `cresset-audit` about the `north`'s bundles, with those of the `west` as its partner's.
-    fn ask_joint_audit(&self, north: &[PathBuf], west: &[PathBuf], question: &[&str]) -> Result<String> {
+    fn run_joint_audit_query(&self, north: &[PathBuf], west: &[PathBuf], question: &[&str]) -> Result<String> {
         let options = Vec::from_iter(west.iter().map(|bundle| format!("--partner-bundle={}", bundle.display())));
         let mut arguments = question.to_vec();
         arguments.extend(options.iter().map(String::as_str));
@@ -237,7 +237,7 @@ impl TransfersScenario<'_> {
 
     /// Checks that the auditors of both sides list the event and its withdrawal.
     fn check_transfer_lists(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
-        let imports = self.ask_joint_audit(north, west, &["transfers", "--json"])?;
+        let imports = self.run_joint_audit_query(north, west, &["transfers", "--json"])?;
         let arrived = audit::extract_rows(&imports, &["direction", "object", "origin", "proof", "class"])?;
         let expected = format!("arrived {uuid} AT verified personal-data");
         ensure!(arrived.len() == 2 && arrived.contains(&expected), "`transfers` lists {arrived:?}");
@@ -252,7 +252,7 @@ impl TransfersScenario<'_> {
 
     /// Checks that the event's journey has its steps in both consortia, and prints it.
     fn check_and_print_event_trace(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
-        let ask = |question: &[&str]| self.ask_joint_audit(north, west, question);
+        let ask = |question: &[&str]| self.run_joint_audit_query(north, west, question);
         let steps = audit::extract_rows(&ask(&["journey", uuid, "--json"])?, &["hub", "step"])?;
         let expected = [
             "west/AT decided",

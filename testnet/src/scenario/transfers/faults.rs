@@ -7,7 +7,7 @@ use cresset_sim::SeededRandom;
 use serde_json::{Value, json};
 
 use super::spool::{FileInTransit, Spool};
-use super::{TransfersScenario, deliver_until};
+use super::{TransfersScenario, deliver_files_until_probe_succeeds};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
 use crate::eventually::poll_until_some;
 use crate::hub::Hub;
@@ -69,9 +69,9 @@ impl BadFile {
 impl TransfersScenario<'_> {
     /// Loses, repeats and delays files on the bridge, and checks that the receiver reports the gaps and that a
     /// resend repairs them.
-    pub(super) fn inject_delivery_faults(&mut self, seed: u64) -> Result<()> {
+    pub(super) fn test_recovery_from_delivery_faults(&mut self, seed: u64) -> Result<()> {
         let deliveries = self.send_changes_with_faults(seed)?;
-        self.check_gaps_are_reported(&deliveries)?;
+        self.test_gaps_are_reported(&deliveries)?;
 
         let expected = list_served_versions(self.west.hub(MEMBER))?;
         ensure!(list_served_versions(self.north.hub(BRIDGE))? != expected, "the lost files made no difference");
@@ -82,12 +82,12 @@ impl TransfersScenario<'_> {
             self.bridge.deliver(file)?;
         }
         self.wait_for_gaps(&BTreeSet::new())?;
-        self.north.network.wait_until_equal()?;
-        self.check_all_sides_serve(&expected)
+        self.north.network.wait_until_synchronised()?;
+        self.deliver_and_compare_served_objects(&expected)
     }
 
     /// Checks which files the receiver misses, before and after the late and repeated ones arrive.
-    fn check_gaps_are_reported(&mut self, deliveries: &FaultyDeliveries) -> Result<()> {
+    fn test_gaps_are_reported(&mut self, deliveries: &FaultyDeliveries) -> Result<()> {
         let FaultyDeliveries { file_count, lost, repeated, late } = deliveries;
         let lost_numbers = parse_file_numbers(lost)?;
         let repeated_numbers = parse_file_numbers(repeated)?;
@@ -110,24 +110,24 @@ impl TransfersScenario<'_> {
 
     /// Has the sender run the command that the receiver's status suggests, and waits until no file is missing.
     fn resend_missing_files(&mut self) -> Result<()> {
-        let status = consortium::incoming_status(self.north.hub(BRIDGE), self.west.name)?;
+        let status = consortium::fetch_incoming_transfer_status(self.north.hub(BRIDGE), self.west.name)?;
         let command = status["missing"][0]["resend"].as_str().context("the status names no command")?;
-        self.west.hub(BRIDGE).run(&Vec::from_iter(command.split(' ').skip(1)), &[0])?;
-        deliver_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
+        self.west.hub(BRIDGE).run_cli(&Vec::from_iter(command.split(' ').skip(1)), &[0])?;
+        deliver_files_until_probe_succeeds(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
             Ok(list_missing_files(hub)?.is_empty().then_some(()))
         })
     }
 
     /// Checks that the receiving hubs serve the `expected` versions, and that their content has crossed the bridge unchanged.
-    fn check_all_sides_serve(&mut self, expected: &ServedObjectVersions) -> Result<()> {
+    fn deliver_and_compare_served_objects(&mut self, expected: &ServedObjectVersions) -> Result<()> {
         let check_versions = |hub: Hub<'_>| {
             let served = list_served_versions(hub)?;
             ensure!(served == *expected, "it serves {served:?}, and Austria {expected:?}");
             Ok(Some(()))
         };
-        deliver_until(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", check_versions)?;
-        deliver_until(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
-        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
+        deliver_files_until_probe_succeeds(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", check_versions)?;
+        deliver_files_until_probe_succeeds(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
+        deliver_files_until_probe_succeeds(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
 
         self.check_content_crossed_unchanged(expected)?;
         self.story.print_text(&format!(
@@ -167,7 +167,7 @@ impl TransfersScenario<'_> {
             // Crash the sending bridge just after the new event has reached it.
             if n == kill_sender_at {
                 self.west.wait_for_object(BRIDGE, &build_event(n, n).0)?;
-                self.west.network.kill(BRIDGE)?;
+                self.west.network.kill_hub(BRIDGE)?;
                 self.west.network.start_stopped_hub(BRIDGE)?;
             }
 
@@ -178,7 +178,7 @@ impl TransfersScenario<'_> {
 
             // Crash the receiving bridge just after a delivery.
             if n == kill_receiver_at {
-                self.north.network.kill(BRIDGE)?;
+                self.north.network.kill_hub(BRIDGE)?;
                 self.north.network.start_stopped_hub(BRIDGE)?;
             }
         }
@@ -254,7 +254,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Checks that bad files are set aside. Uses the isolated hub, whose clock can jump without affecting a peer.
-    pub(super) fn check_bad_files_are_set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
+    pub(super) fn test_bad_files_are_set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
         let Some(clock) = clock else { return skip::report_skip_or_fail("setting files aside", "a C compiler", "cc") };
         let uuid = build_event(CHANGES, CHANGES).0;
 
@@ -263,15 +263,15 @@ impl TransfersScenario<'_> {
             .network
             .wait_for(MEMBER, "the last import", DEADLINE, |_| Ok(self.air_gap.is_drained()?.then_some(())))?;
         self.publish_version(CHANGES, CHANGES)?;
-        let sound = wait_for_files(&self.air_gap);
-        let foreign = wait_for_files(&self.bridge);
+        let sound = wait_for_and_take_files(&self.air_gap);
+        let foreign = wait_for_and_take_files(&self.bridge);
         let sound = sound?;
-        self.check_files_have_no_effect(clock, &build_bad_files(&sound[0], &foreign?[0]))?;
+        self.test_bad_files_change_nothing(clock, &build_bad_files(&sound[0], &foreign?[0]))?;
 
         for file in &sound {
             self.air_gap.deliver(file)?;
         }
-        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| {
+        deliver_files_until_probe_succeeds(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| {
             hub.fetch_object(&uuid)
         })?;
         self.story.print_text("They have no effect, and a valid file is imported afterwards.");
@@ -279,7 +279,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Delivers bad files to the isolated hub, and checks that it sets them aside and is otherwise unchanged.
-    fn check_files_have_no_effect(&mut self, clock: &ShiftedClock, bad_files: &[BadFile; 3]) -> Result<()> {
+    fn test_bad_files_change_nothing(&mut self, clock: &ShiftedClock, bad_files: &[BadFile; 3]) -> Result<()> {
         let hub = self.inside.hub(MEMBER);
         let before = read_import_state(hub)?;
         for BadFile { name, bytes, .. } in bad_files {
@@ -288,8 +288,8 @@ impl TransfersScenario<'_> {
 
         // A file that ends too soon may still be arriving, so it goes last.
         let [invalid_patience_s, truncated_patience_s] = PATIENCE_S;
-        self.wait_until_set_aside(clock, invalid_patience_s, &bad_files[..2])?;
-        self.wait_until_set_aside(clock, truncated_patience_s, bad_files)?;
+        self.advance_clock_and_await_rejection(clock, invalid_patience_s, &bad_files[..2])?;
+        self.advance_clock_and_await_rejection(clock, truncated_patience_s, bad_files)?;
         self.story.print_quoted(&hub.run_text(&["transfer", "status"])?);
 
         let after = read_import_state(hub)?;
@@ -298,14 +298,14 @@ impl TransfersScenario<'_> {
     }
 
     /// Advances the isolated hub's clock by `seconds`, and waits until it has set aside exactly the `expected` files.
-    fn wait_until_set_aside(&mut self, clock: &ShiftedClock, seconds: i64, expected: &[BadFile]) -> Result<()> {
+    fn advance_clock_and_await_rejection(&mut self, clock: &ShiftedClock, seconds: i64, expected: &[BadFile]) -> Result<()> {
         self.inside.network.wait_for(MEMBER, "the files to be read", DEADLINE, |hub| {
-            Ok((consortium::incoming_status(hub, "west")?["target"]["backlog"] != 0).then_some(()))
+            Ok((consortium::fetch_incoming_transfer_status(hub, "west")?["target"]["backlog"] != 0).then_some(()))
         })?;
 
         clock.set_to(clock.now()? + seconds)?;
         self.inside.network.wait_for(MEMBER, "files to be set aside", DEADLINE, |hub| {
-            let status = consortium::incoming_status(hub, "west")?;
+            let status = consortium::fetch_incoming_transfer_status(hub, "west")?;
             let entries = status["set_aside"].as_array().context("no list of files")?;
             let has_all = expected.iter().all(|file| file.is_listed_in(entries));
             ensure!(entries.len() == expected.len() && has_all, "these are: {entries:?}");
@@ -316,11 +316,11 @@ impl TransfersScenario<'_> {
 
 /// What an import can change at a hub: its objects, and the transfer's totals, last file and gaps.
 fn read_import_state(hub: Hub<'_>) -> Result<(ServedObjectVersions, Value, Value, Value)> {
-    let status = consortium::incoming_status(hub, "west")?;
+    let status = consortium::fetch_incoming_transfer_status(hub, "west")?;
     Ok((list_served_versions(hub)?, status["totals"].clone(), status["last_file"].clone(), status["missing"].clone()))
 }
 
-fn wait_for_files(spool: &Spool) -> Result<Vec<FileInTransit>> {
+fn wait_for_and_take_files(spool: &Spool) -> Result<Vec<FileInTransit>> {
     poll_until_some("a file", DEADLINE, || {
         let files = spool.take_finished_files()?;
         Ok((!files.is_empty()).then_some(files))
@@ -368,18 +368,18 @@ fn build_event(object: usize, change: usize) -> (String, Value) {
 }
 
 fn parse_file_numbers(parcels: &[FileInTransit]) -> Result<BTreeSet<u64>> {
-    parcels.iter().map(FileInTransit::number).collect()
+    parcels.iter().map(FileInTransit::parse_sequence_number).collect()
 }
 
 /// Objects and withdrawals that the west's bridge has written into files.
 fn count_items_sent(bridge: Hub<'_>) -> Result<u64> {
-    let status = consortium::outgoing_status(bridge, "north")?;
+    let status = consortium::fetch_outgoing_transfer_status(bridge, "north")?;
     ["sent", "withdrawn"].iter().map(|count| status[count].as_u64().context("the status has no count")).sum()
 }
 
 /// The numbers of the files that a hub misses.
 fn list_missing_files(hub: Hub<'_>) -> Result<BTreeSet<u64>> {
-    let status = consortium::incoming_status(hub, "west")?;
+    let status = consortium::fetch_incoming_transfer_status(hub, "west")?;
     let gaps: Option<Vec<(u64, u64)>> = serde_json::from_value(status["missing"][0]["gaps"].clone())?;
     Ok(gaps.into_iter().flatten().flat_map(|(first, last)| first..=last).collect())
 }

@@ -41,8 +41,8 @@ struct TransfersScenario<'a> {
 /// End-to-end test of sharing by files with hubs outside the consortium. Events go from "west" over a bridge to the
 /// partner consortium "north", and over an air gap to the isolated hub "inside". Some files are lost, repeated or
 /// late on the way; `seed` chooses which.
-pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_file_transfer_scenario(directory: &Path, seed: u64) -> Result<()> {
+    let programs = Programs::locate_without_token()?;
     let west = consortium::create_topology(directory, "west", &["AT", "LU"])?;
     let north = consortium::create_topology(directory, "north", &["FI", "SE"])?;
     let inside = consortium::create_topology(directory, "inside", &["AT"])?;
@@ -56,9 +56,9 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 
     let (west, north, inside) = story.run_step("Create two consortia, and one of a single isolated hub", || {
         Ok((
-            Consortium::start("west", &programs, &west)?,
-            Consortium::start("north", &programs, &north)?,
-            Consortium::start("inside", &isolated, &inside)?,
+            Consortium::create_and_start("west", &programs, &west)?,
+            Consortium::create_and_start("north", &programs, &north)?,
+            Consortium::create_and_start("inside", &isolated, &inside)?,
         ))
     })?;
 
@@ -75,24 +75,24 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         bridge_tap: InspectingReceiver::create(directory, "bridge-tap")?,
         air_gap_tap: InspectingReceiver::create(directory, "air-gap-tap")?,
     };
-    run_steps(&mut scenario, seed, isolated.clock.as_ref())?;
+    run_transfer_steps(&mut scenario, seed, isolated.clock.as_ref())?;
 
     [scenario.west, scenario.north, scenario.inside].iter_mut().try_for_each(|side| side.network.stop_all())
 }
 
 /// Connects the consortia, and transfers events first without faults, then with them.
-fn run_steps(scenario: &mut TransfersScenario<'_>, seed: u64, isolated_clock: Option<&ShiftedClock>) -> Result<()> {
+fn run_transfer_steps(scenario: &mut TransfersScenario<'_>, seed: u64, isolated_clock: Option<&ShiftedClock>) -> Result<()> {
     let story = scenario.story;
     story.run_step("List the partners, and set up the transfers", || scenario.configure_partners_and_transfers())?;
-    let events = story.run_step("Two events cross, redacted by both policies", || scenario.check_events_cross())?;
-    story.run_step("The withdrawal of one crosses", || scenario.check_withdrawal_crosses(&events))?;
-    story.run_step("The far auditor verifies the origin", || scenario.check_audit(&events))?;
+    let events = story.run_step("Two events cross, redacted by both policies", || scenario.test_policies_filter_transferred_events())?;
+    story.run_step("The withdrawal of one crosses", || scenario.test_withdrawal_crosses(&events))?;
+    story.run_step("The far auditor verifies the origin", || scenario.export_and_audit_both_consortia(&events))?;
 
     story.run_step("Files are lost, repeated and late, and both bridges are killed", || {
-        scenario.inject_delivery_faults(seed)
+        scenario.test_recovery_from_delivery_faults(seed)
     })?;
     story.run_step("A damaged, a truncated and a foreign file", || {
-        scenario.check_bad_files_are_set_aside(isolated_clock)
+        scenario.test_bad_files_are_set_aside(isolated_clock)
     })?;
     story.run_step("No file has what must not cross", || scenario.check_transfer_files(&events))
 }
@@ -105,7 +105,7 @@ impl TransfersScenario<'_> {
         west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;
         west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium_id())])?;
         north.appoint_bridge(&[(west.name, &west.id)])?;
-        inside.change_roster(&inside.partner_options((west.name, &west.id), MEMBER, "amber+strict")?)?;
+        inside.change_roster(&inside.prepare_partner_agreement_options((west.name, &west.id), MEMBER, "amber+strict")?)?;
 
         self.configure_bridge()?;
         self.configure_air_gap()?;
@@ -140,7 +140,7 @@ impl TransfersScenario<'_> {
 }
 
 /// Keeps delivering a spool's files until `probe` returns a value.
-fn deliver_until<T>(
+fn deliver_files_until_probe_succeeds<T>(
     spool: &Spool,
     (network, n): (&mut Network<'_>, usize),
     what: &str,

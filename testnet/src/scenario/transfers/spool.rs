@@ -19,7 +19,7 @@ pub(super) struct FileInTransit {
 }
 
 impl FileInTransit {
-    pub(super) fn number(&self) -> Result<u64> {
+    pub(super) fn parse_sequence_number(&self) -> Result<u64> {
         let digits = self.name.rsplit(['-', '.']).nth(1);
         digits.and_then(|digits| digits.parse().ok()).with_context(|| format!("`{}` has no number", self.name))
     }

@@ -19,7 +19,7 @@ const VALUE: &str = "quiet-relay.example.org";
 /// Checks that hubs of earlier releases keep working while other members use features that they may not know: a
 /// bridge (file exchange with another consortium) and private matching (asking whether a hub knows a value). There
 /// is one such hub for each release in `old`, or a single one with the current programs.
-pub(super) fn check_old_hubs_keep_working(
+pub(super) fn test_old_hubs_keep_working(
     story: &StepReporter,
     current: &Programs,
     old: &[Programs],
@@ -33,22 +33,22 @@ pub(super) fn check_old_hubs_keep_working(
     let north_topology = consortium::create_topology(directory, "north", &["FI", "SE"])?;
 
     // The first of the old releases founds the west; then each hub gets its own programs.
-    let mut west = Consortium::start("west", &old[0], &west_topology)?;
-    let mut north = Consortium::start("north", current, &north_topology)?;
-    assign_programs(&mut west, current, old)?;
+    let mut west = Consortium::create_and_start("west", &old[0], &west_topology)?;
+    let mut north = Consortium::create_and_start("north", current, &north_topology)?;
+    assign_programs_and_restart_hubs(&mut west, current, old)?;
     set_up_bridge_and_matching(&mut west, &mut north)?;
 
     // Use each new feature beside the old hubs.
     let imported = exchange_events(&mut west, &mut north, &countries, directory)?;
-    check_match_leaves_old_hubs_unchanged(&mut west, &countries, directory)?;
+    test_match_leaves_old_hubs_unchanged(&mut west, &countries, directory)?;
 
     // The north takes its event back, which every western hub that knows withdrawals must honour.
     withdrawal::withdraw(north.hub(MEMBER), &imported, "error", "a false positive")?;
     wait_for_withdrawal_where_supported(&mut west, &imported)?;
 
     // The logs of old and new hubs must pass one audit.
-    let bundles = west.export("bundles")?;
-    west.replay_bundles(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
+    let bundles = west.export_hub_bundles("bundles")?;
+    west.check_bundles_pass_audit(&bundles, &[&format!("--partner-roster={}", north.roster_path().display())])?;
     story.print_text(&format!(
         "{}: each accepts the roster, receives an imported event, publishes across the bridge, and sees nothing of a match \
          between two other hubs. Those that support withdrawals apply the partner's. All bundles verify.",
@@ -60,7 +60,7 @@ pub(super) fn check_old_hubs_keep_working(
 }
 
 /// Gives the officers and the first hubs the current programs, and each further hub one of `old`.
-fn assign_programs<'a>(west: &mut Consortium<'a>, current: &'a Programs, old: &'a [Programs]) -> Result<()> {
+fn assign_programs_and_restart_hubs<'a>(west: &mut Consortium<'a>, current: &'a Programs, old: &'a [Programs]) -> Result<()> {
     west.programs = current;
     for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
         if programs.directory() != old[0].directory() {
@@ -92,7 +92,7 @@ fn exchange_events(
 /// Waits for a withdrawal at each hub that has the command. Release 0.1.0 has not, and ignores every withdrawal.
 fn wait_for_withdrawal_where_supported(west: &mut Consortium<'_>, uuid: &str) -> Result<()> {
     for (n, hub) in west.network.hubs().enumerate() {
-        if hub.run(&["withdraw", "--help"], &[0, 2])?.status.success() {
+        if hub.run_cli(&["withdraw", "--help"], &[0, 2])?.status.success() {
             west.wait_for_withdrawal_at(n, uuid)?;
         }
     }
@@ -112,20 +112,20 @@ fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<
     north.restart_hub(BRIDGE)
 }
 
-fn check_match_leaves_old_hubs_unchanged(
+fn test_match_leaves_old_hubs_unchanged(
     west: &mut Consortium<'_>,
     countries: &[&str],
     directory: &Path,
 ) -> Result<()> {
     let old_hubs = FIRST_OLD..countries.len();
-    west.network.wait_until_equal()?;
+    west.network.wait_until_synchronised()?;
     let before = old_hubs.clone().map(|n| fetch_object_count_and_held(west.hub(n))).collect::<Result<Vec<_>>>()?;
 
     matching::publish_matchable(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
     matching::refresh_offer(&mut west.network, BRIDGE, MEMBER)?;
     matching::run_query(west.hub(MEMBER), &["ask", VALUE, "--wait=90s"])?.check_outcome("match", "LU match")?;
 
-    west.network.wait_until_equal()?;
+    west.network.wait_until_synchronised()?;
     for (n, before) in old_hubs.zip(before) {
         let after = fetch_object_count_and_held(west.hub(n))?;
         ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
@@ -135,5 +135,5 @@ fn check_match_leaves_old_hubs_unchanged(
 
 /// How many objects a hub has, and what it holds back; every release answers this.
 fn fetch_object_count_and_held(hub: Hub<'_>) -> Result<(u64, Value)> {
-    Ok((hub.status()?.objects, hub.run_json(&["held"])?))
+    Ok((hub.fetch_status()?.objects, hub.run_json(&["held"])?))
 }

@@ -28,8 +28,8 @@ const MISSED_VALUE: &str = "missed-value";
 /// Checks that today's programs can run on an earlier release's data. Unpacks the hubs archived in `release` into
 /// `root`, and starts them with the `current` programs. They must connect, catch up, publish, and pass an audit of
 /// their logs.
-pub(super) fn check_release_data(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
-    let unpacked = UnpackedRelease::create(current, release, root)?;
+pub(super) fn test_running_on_release_data(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
+    let unpacked = UnpackedRelease::unpack_and_configure(current, release, root)?;
     let missed = unpacked.variable(MISSED_VALUE).map(str::to_owned);
     let UnpackedRelease { topology, programs, .. } = unpacked;
     let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
@@ -37,7 +37,7 @@ pub(super) fn check_release_data(story: &StepReporter, current: &Programs, relea
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
 
     // Count the log entries (leaves) at the start, for the printed summary.
-    let stored_leaves = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
+    let stored_leaves = network.hubs().map(|hub| Ok(hub.fetch_status()?.size)).sum::<Result<u64>>()?;
 
     // The archived member list (roster) has the ports of another machine, so the hubs need a new one to connect.
     let roster = issue_roster_with_local_ports(&programs, &topology, consortium)?;
@@ -52,14 +52,14 @@ pub(super) fn check_release_data(story: &StepReporter, current: &Programs, relea
 
     // New events must reach every hub.
     for n in 0..topology.hubs.len().min(PUBLISHERS_MAX) {
-        check_new_event_spreads(&mut network, n, root)?;
+        test_new_event_spreads(&mut network, n, root)?;
     }
     let names = Vec::from_iter(topology.hubs.iter().map(|site| site.name.as_str())).join(", ");
     story.print_text(&format!(
         "{names}: {stored_leaves} leaves at the start. A new roster is in force, and new events are at every hub."
     ));
 
-    check_audit(story, &programs, &topology, &network, consortium, root)?;
+    audit_logs_from_first_leaf(story, &programs, &topology, &network, consortium, root)?;
     network.stop_all()
 }
 
@@ -72,15 +72,15 @@ fn wait_for_value_everywhere(network: &mut Network<'_>, value: &str) -> Result<(
 }
 
 /// Publishes an event at hub `n`, and checks that every hub gets it.
-fn check_new_event_spreads(network: &mut Network<'_>, n: usize, root: &Path) -> Result<()> {
+fn test_new_event_spreads(network: &mut Network<'_>, n: usize, root: &Path) -> Result<()> {
     let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
     let objects = network.hub(n).publish(&event, &["--lane", "urgent"])?.objects;
-    network.wait_until_equal()?;
+    network.wait_until_synchronised()?;
     crash::check_acknowledged_data_present(network, n, &AcknowledgedPublishes { objects, unanswered: 0 })
 }
 
 /// Audits the logs from their first leaf. The verdict must be WITNESSED, or SIGNED-ONLY if there is just one hub.
-fn check_audit(
+fn audit_logs_from_first_leaf(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -90,7 +90,7 @@ fn check_audit(
 ) -> Result<()> {
     let bundles = root.join("new-bundles");
     if topology.hubs.len() == 1 {
-        return check_audit_of_single_hub(story, programs, network.hub(0), consortium, bundles);
+        return export_and_audit_single_hub(story, programs, network.hub(0), consortium, bundles);
     }
 
     // Skip the minute in which the hubs confirm each other's logs.
@@ -99,21 +99,21 @@ fn check_audit(
     clock.set_to(until + CONFIRMATION_SECONDS)?;
 
     let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
-    audit::wait_until_witnessed(programs, network, &bundles, consortium, until.unsigned_abs(), partner.as_deref())?;
+    audit::export_bundles_until_witnessed(programs, network, &bundles, consortium, until.unsigned_abs(), partner.as_deref())?;
     story.print_text("From the first leaf: WITNESSED.");
     Ok(())
 }
 
 /// Audits a hub that has nobody to confirm its new leaves.
-fn check_audit_of_single_hub(
+fn export_and_audit_single_hub(
     story: &StepReporter,
     programs: &Programs,
     hub: Hub<'_>,
     consortium: &str,
     bundle: PathBuf,
 ) -> Result<()> {
-    hub.export(&bundle)?;
-    let replay = audit::replay(programs, &[bundle], consortium, None)?;
+    hub.export_bundle(&bundle)?;
+    let replay = audit::run_audit_replay(programs, &[bundle], consortium, None)?;
     ensure!(replay.verdict == "SIGNED-ONLY", "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
     story.print_text(&format!(
         "From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.",

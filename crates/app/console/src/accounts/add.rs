@@ -9,7 +9,7 @@ use cresset_gateway::accounts::{
 };
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
-use cresset_ui::text::sector_name;
+use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::present::{KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
@@ -51,7 +51,7 @@ pub(super) async fn handle_add_account(viewer: Viewer, Form { fields: mut form, 
     let assets = assets::parse_assets(&mut form);
 
     let user = derive_user_number(&viewer.account.id);
-    match try_account_change(&viewer, &mut form, move |admin| add_account(admin, user, request, email, assets)).await? {
+    match try_account_change(&viewer, &mut form, move |admin| add_account_with_assets(admin, user, request, email, assets)).await? {
         Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
         None => render_form(&viewer, form),
     }
@@ -107,7 +107,7 @@ fn has_account(viewer: &Viewer, organisation: &str, name: &str) -> bool {
 }
 
 /// Adds the account with its email and assets, or rolls back: without assets, a constituent would see data about all victims.
-fn add_account(
+fn add_account_with_assets(
     admin: &AccountAdmin,
     user: u32,
     request: AccountRequest,
@@ -153,7 +153,7 @@ fn parse_account_kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind
 
 fn render_form(viewer: &Viewer, form: FormFields) -> PageResult {
     let kind = parse_account_kind(viewer, &form)?.1;
-    let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), sector_name(name)));
+    let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), humanise_sector_name(name)));
     let page = NewAccountPage {
         page: viewer.new_page(navigation::ACCOUNTS, "Add an account"),
         is_constituent: kind == ClientKind::Constituent,

@@ -13,7 +13,7 @@ use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::GroupId;
-use cresset_ui::text::sector_name;
+use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::present::{AccountRow, KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
@@ -42,15 +42,15 @@ struct DetailPage {
 }
 
 pub(super) async fn show_account(viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
-    let account = find_account(&viewer, &id)?;
+    let account = find_account_as_operator(&viewer, &id)?;
     // The check opens advisories, so it runs only on request.
     let checked = if query.has("products", "yes") { account.assets.as_deref() } else { None };
     let previews = assets::preview_products(&viewer, AssetLists::from_assets(checked).products).await?;
     render_account(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
 }
 
-pub(super) async fn handle_action(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
-    change_account(&viewer, &id, fields).await
+pub(super) async fn handle_account_action(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    change_account_and_respond(&viewer, &id, fields).await
 }
 
 /// Handles the legacy route `/connections/alert-role`.
@@ -59,10 +59,10 @@ pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) ->
         return Err(PageError::bad_request("Choose whether to grant or revoke the role."));
     }
     let id = fields.text("account").to_owned();
-    change_account(&viewer, &id, fields).await
+    change_account_and_respond(&viewer, &id, fields).await
 }
 
-fn find_account(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
+fn find_account_as_operator(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
     viewer.require_operator()?;
     let accounts = viewer.context().accounts.snapshot();
     AccountId::parse(id).and_then(|id| accounts.get(&id).cloned()).ok_or_else(PageError::not_found)
@@ -71,12 +71,12 @@ fn find_account(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
 /// Carries out the form's `action` on an account, if the operator is allowed to.
 ///
 /// Responds with the new API key if one was made, with the form if it has errors, and otherwise with a redirect.
-async fn change_account(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
-    let target = find_account(viewer, id)?;
+async fn change_account_and_respond(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
+    let target = find_account_as_operator(viewer, id)?;
     let action = form.text("action").to_owned();
     authorise_action(&viewer.account, &target, &action)?;
 
-    if let Some(changed) = apply_action(viewer, &target, &action, &mut form).await?
+    if let Some(changed) = apply_account_action(viewer, &target, &action, &mut form).await?
         && changed.key.is_some()
     {
         return show_key(viewer, changed, false);
@@ -91,7 +91,7 @@ async fn change_account(viewer: &Viewer, id: &str, mut form: FormFields) -> Page
 }
 
 /// Applies an authorised action. Returns the response of the account service, for actions that have one.
-async fn apply_action(
+async fn apply_account_action(
     viewer: &Viewer,
     target: &Account,
     action: &str,
@@ -106,7 +106,7 @@ async fn apply_action(
             Ok(None)
         }
         "rights" => {
-            set_rights(viewer, target, form).await?;
+            update_rights_and_groups(viewer, target, form).await?;
             Ok(None)
         }
         _ => {
@@ -144,7 +144,7 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
             if let Some(reason) = rights::find_refusal_reason(operator, account) {
                 return Err(PageError::forbidden(reason));
             }
-            let is_allowed = action != "key" || rights::may_give_key(operator, account);
+            let is_allowed = action != "key" || rights::may_issue_api_key(operator, account);
             (is_allowed, "You cannot create an API key for another person.")
         }
     };
@@ -167,7 +167,7 @@ fn parse_asset_request(account: &Account, form: &mut FormFields) -> AssetRequest
 }
 
 /// Updates the permissions and groups that the form offered, and leaves the others unchanged.
-async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
+async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     let offered = rights::list_grantable_rights(&viewer.account, account.kind);
     let chosen = rights::parse_chosen_rights(&viewer.account, account.kind, form)?;
 
@@ -187,7 +187,7 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
 
     let accounts = viewer.context().accounts.clone();
     let id = account.id;
-    viewer.run_blocking_for_page(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
+    viewer.run_blocking_for_page(move || Ok(accounts.update_account(&id, change).map_err(ServiceError::from)?)).await?;
     tracing::info!(account = %id, uid = derive_user_number(&viewer.account.id), "the rights of an account were changed");
     Ok(())
 }
@@ -201,7 +201,7 @@ fn list_offered_groups(viewer: &Viewer, account: &Account) -> Vec<GroupId> {
 }
 
 /// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.
-fn with_stored_values(submitted: FormFields, account: &Account) -> FormFields {
+fn append_stored_values(submitted: FormFields, account: &Account) -> FormFields {
     let AssetLists { networks, domains, products } = AssetLists::from_assets(account.assets.as_deref());
     let mut form = submitted.with_value("networks", networks.join("\n")).with_value("domains", domains.join("\n"));
     form = form.with_value("products", products.join("\n")).with_value("days", KEY_DAYS_DEFAULT.to_string());
@@ -237,15 +237,15 @@ fn render_account(
 
     let template = DetailPage {
         row: AccountRow::new(&account, page.now),
-        sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
+        sector: account.organisation.sector.map(|sector| humanise_sector_name(sector.name())),
 
         // A person's actions are recorded under this number.
         user: if is_person { Some(derive_user_number(&account.id)) } else { None },
-        form: with_stored_values(submitted, &account),
+        form: append_stored_values(submitted, &account),
 
         // Why this operator may not edit the account, if so, and what they may do with it.
         obstacle: rights::find_refusal_reason(operator, &account),
-        may_give_key: rights::may_give_key(operator, &account),
+        may_give_key: rights::may_issue_api_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),
         rights: rights::list_grantable_rights(operator, account.kind),
 

@@ -9,7 +9,7 @@ use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
 use cresset_ui::{
-    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, download_response, render, render_with_status,
+    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, render, render_with_status,
 };
 use zeroize::Zeroizing;
 
@@ -60,25 +60,25 @@ pub(super) async fn show_form(
     render_form(&pending, &viewer, form, count("created").zip(count("updated")))
 }
 
-pub(super) async fn submit_form(State(pending): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_import_form(State(pending): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
     let Form { fields, files } = form;
     viewer.require_operator()?;
     match fields.text("action") {
-        "import" => confirm_import(&pending, &viewer, fields).await,
+        "import" => run_confirmed_import(&pending, &viewer, fields).await,
         "keys" => {
             let keys = pending.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .with_hint("Import the file again, with new keys for the accounts that exist.")
             })?;
-            Ok(download_response("account-keys.csv", CSV, keys.as_str().to_owned()))
+            Ok(build_download_response("account-keys.csv", CSV, keys.as_str().to_owned()))
         }
-        _ => show_dry_run(&pending, &viewer, fields, files).await,
+        _ => stage_and_preview_import(&pending, &viewer, fields, files).await,
     }
 }
 
 /// First step of importing accounts from a CSV file: shows what the uploaded file would change, without changing
 /// anything. The file waits in `pending` until the operator confirms the import.
-async fn show_dry_run(
+async fn stage_and_preview_import(
     pending: &PendingImports,
     viewer: &Viewer,
     mut form: FormFields,
@@ -91,7 +91,7 @@ async fn show_dry_run(
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
     let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
-        let report = authorise_import(admin, &accounts, &operator, &file, &options)?;
+        let report = dry_run_and_authorise_import(admin, &accounts, &operator, &file, &options)?;
         Ok((report, file, options))
     };
     let Some((mut report, file, options)) = try_account_change(viewer, &mut form, check).await? else {
@@ -135,7 +135,7 @@ fn require_file(form: &mut FormFields, files: Vec<Upload>) -> Vec<u8> {
 
 /// Creates and updates the accounts in a CSV file, once the operator has confirmed its dry run. The new API keys
 /// are kept in memory for one download. If the import is refused, the form shows why.
-async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
+async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
 
@@ -154,7 +154,7 @@ async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form
     // Store the keys from the blocking thread, which keeps running if the browser disconnects.
     let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
         // Check again, because accounts may have changed since the dry run.
-        authorise_import(admin, &accounts, &operator, &file, &options)?;
+        dry_run_and_authorise_import(admin, &accounts, &operator, &file, &options)?;
         let mut report = admin.import_accounts_file(derive_user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
             shared.keys.store_and_issue_ticket(operator.id, Zeroizing::new(report.take_new_keys_as_csv()));
@@ -169,7 +169,7 @@ async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form
 }
 
 /// Does a dry run, and fails if the import would change an account that the operator may not manage.
-fn authorise_import(
+fn dry_run_and_authorise_import(
     admin: &AccountAdmin,
     accounts: &Accounts,
     operator: &Account,

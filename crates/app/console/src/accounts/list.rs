@@ -3,7 +3,7 @@
 use askama::Template;
 use cresset_gateway::accounts::{AccountKind, AccountQuery};
 use cresset_hub::access::AccountId;
-use cresset_ui::{CSV, Form, FormFields, Page, PageResult, Viewer, download_response, render};
+use cresset_ui::{CSV, Form, FormFields, Page, PageResult, Viewer, build_download_response, render};
 
 use super::present::{AccountRow, KEY_WARN_DAYS, new_account_admin};
 use crate::navigation;
@@ -54,7 +54,7 @@ pub(super) async fn export_constituents(viewer: Viewer, Form { fields, .. }: For
     let admin = new_account_admin(&viewer);
     let table =
         viewer.run_blocking_for_page(move || Ok(admin.export_constituents_csv(fields.optional_text("search")))).await?;
-    Ok(download_response("constituents.csv", CSV, table))
+    Ok(build_download_response("constituents.csv", CSV, table))
 }
 
 /// Renders one page of the accounts that match the form. Only operators see any accounts.

@@ -21,8 +21,8 @@ pub(crate) fn routes() -> Router {
         .route("/accounts", get(list::show_accounts).post(list::search_accounts))
         .route("/accounts/export", post(list::export_constituents))
         .route("/accounts/new", get(add::show_form).post(add::handle_add_account))
-        .route("/accounts/import", get(import::show_form).post(import::submit_form))
-        .route("/accounts/{id}", get(detail::show_account).post(detail::handle_action))
+        .route("/accounts/import", get(import::show_form).post(import::handle_import_form))
+        .route("/accounts/{id}", get(detail::show_account).post(detail::handle_account_action))
         .route("/connections/alert-role", post(detail::set_alert_role))
         .with_state(Arc::<import::PendingImports>::default())
 }

@@ -116,7 +116,7 @@ pub(super) async fn try_account_change<T: Send + 'static>(
     match viewer.run_blocking_for_page(move || Ok(change(&admin))).await? {
         Ok(outcome) => Ok(Some(outcome)),
         Err(error @ (AccountError::Invalid(_) | AccountError::UnknownGroup(_))) => {
-            error.to_string().lines().for_each(|line| form.add_error("", text::sentence(line.trim())));
+            error.to_string().lines().for_each(|line| form.add_error("", text::capitalise_first_letter(line.trim())));
             Ok(None)
         }
         Err(error) => Err(ServiceError::from(error).into()),

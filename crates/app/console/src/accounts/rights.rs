@@ -28,7 +28,7 @@ pub(super) fn find_refusal_reason(operator: &Account, account: &Account) -> Opti
 }
 
 /// Whether the operator may create an API key for the account. Never for a person: the operator could impersonate that colleague.
-pub(super) fn may_give_key(operator: &Account, account: &Account) -> bool {
+pub(super) fn may_issue_api_key(operator: &Account, account: &Account) -> bool {
     find_refusal_reason(operator, account).is_none() && account.kind != ClientKind::Person
 }
 

@@ -11,7 +11,7 @@ use crate::fixture;
 
 fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
-    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
+    Browser::signed_in(console.build_router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
 fn named(hub: &TestGateway, name: &str) -> Option<Arc<Account>> {

@@ -93,7 +93,7 @@ pub(super) async fn update_alert(
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
     let author = AlertAuthor::from_console_account(&viewer.account);
 
-    match alerts.update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
+    match alerts.send_update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
     }
@@ -129,7 +129,7 @@ pub(super) async fn send_all_clear(
     match alerts.send_all_clear(&author, parse_object_id(&id)?, reason).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(mut error) => {
-            rename_note_field(&mut error);
+            move_note_errors_to_reason(&mut error);
             let mut form = prefill_update_form(&entry).with_value("reason", fields.raw("reason"));
             add_form_error(&mut form, error)?;
             render_update_form(&viewer, entry, form)
@@ -138,7 +138,7 @@ pub(super) async fn send_all_clear(
 }
 
 /// Moves errors in the service's field `note` to the all-clear form's field `reason`.
-fn rename_note_field(error: &mut AlertError) {
+fn move_note_errors_to_reason(error: &mut AlertError) {
     let AlertError::Invalid(invalid) = error else { return };
     for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
         fault.field = "reason".into();

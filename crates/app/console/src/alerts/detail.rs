@@ -102,7 +102,7 @@ fn resolve_related_objects(reader: &Reader<'_>, entry: &AlertEntry) -> Result<Ve
     let ids = entry.alert.iter().flat_map(|alert| &alert.related);
     let mut related = Vec::new();
     for related_id in ids {
-        related.extend(present::resolve_reference(reader, related_id)?);
+        related.extend(present::find_object_path_and_title(reader, related_id)?);
     }
     Ok(related)
 }
@@ -110,7 +110,7 @@ fn resolve_related_objects(reader: &Reader<'_>, entry: &AlertEntry) -> Result<Ve
 /// Draws a map around the position that the alert reports, if it has one.
 fn draw_sensor_map(entry: &AlertEntry) -> Option<EuropeMap> {
     let mut map = EuropeMap::new("Map of Europe with the reported position");
-    present::draw_sensor(&mut map, entry).then(|| map.zoom_to_last_point())
+    present::draw_sensor_geometry(&mut map, entry).then(|| map.zoom_to_last_point())
 }
 
 impl DetailPage {
@@ -122,11 +122,11 @@ impl DetailPage {
     }
 
     fn format_countries(codes: &[String]) -> String {
-        codes.iter().map(text::country).collect::<Vec<_>>().join(", ")
+        codes.iter().map(text::look_up_country_name).collect::<Vec<_>>().join(", ")
     }
 
     fn format_sectors(names: &[String]) -> String {
-        names.iter().map(text::sector_name).collect::<Vec<_>>().join(", ")
+        names.iter().map(text::humanise_sector_name).collect::<Vec<_>>().join(", ")
     }
 
     /// The reported coordinates. For an area or line, uses the centre.
@@ -140,6 +140,6 @@ impl DetailPage {
     /// The time between the sender becoming aware of the incident and `time`.
     fn format_time_since_awareness(&self, time: impl text::TemplateInteger) -> Option<String> {
         let aware_at = self.entry.alert.as_ref()?.aware_at?;
-        Some(text::duration(time.whole().saturating_sub(aware_at)))
+        Some(text::format_duration(time.whole().saturating_sub(aware_at)))
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn stream_alert_counts(
     changes.mark_changed();
     let watcher = AlertCountWatcher { alerts, viewer, since, changes, last_sent: None };
     let events = futures::stream::unfold((watcher, closing), |(mut watcher, closing)| async move {
-        let notice = closing.run_until_cancelled(watcher.wait_for_change()).await??;
+        let notice = closing.run_until_cancelled(watcher.wait_for_changed_counts()).await??;
         let event = Event::default().event("alerts").retry(RETRY).json_data(notice).ok()?;
         Some((Ok::<_, Infallible>(event), (watcher, closing)))
     });
@@ -59,7 +59,7 @@ pub(super) async fn stream_alert_counts(
 
 impl AlertCountWatcher {
     /// Waits until the counts change, so that an alert hidden from the viewer sends no event. `None` ends the stream.
-    async fn wait_for_change(&mut self) -> Option<AlertCountEvent> {
+    async fn wait_for_changed_counts(&mut self) -> Option<AlertCountEvent> {
         loop {
             let changed = tokio::time::timeout(SESSION_CHECK, self.changes.changed()).await;
 
@@ -68,7 +68,7 @@ impl AlertCountWatcher {
             let Ok(changed) = changed else { continue };
             changed.ok()?;
 
-            let notice = self.count_alerts().await.ok()?;
+            let notice = self.count_new_and_overdue().await.ok()?;
             if self.last_sent.replace(notice.clone()).as_ref() != Some(&notice) {
                 return Some(notice);
             }
@@ -76,7 +76,7 @@ impl AlertCountWatcher {
         }
     }
 
-    async fn count_alerts(&self) -> Result<AlertCountEvent, PageError> {
+    async fn count_new_and_overdue(&self) -> Result<AlertCountEvent, PageError> {
         let author = AlertAuthor::from_console_account(&self.viewer.account);
         let since = self.since;
         // Skip the semaphore that limits concurrent reads, so that an alert does not wait behind exports.

@@ -10,7 +10,7 @@ use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::publish::queued;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::text::{self, sector_name};
+use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::present::kind_name;
@@ -51,7 +51,7 @@ pub(crate) fn add_form_error(form: &mut FormFields, error: AlertError) -> Result
         }
         AlertError::Service(error) if error.kind != ErrorKind::NotFound => {
             let PageError { message, hint, .. } = error.into();
-            form.add_error("", text::sentence(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default());
+            form.add_error("", text::capitalise_first_letter(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default());
         }
         other => return Err(to_page_error(other)),
     }
@@ -79,7 +79,7 @@ pub(crate) fn read_text_area(form: &FormFields, name: &str) -> String {
 }
 
 pub(super) fn severity_options() -> SelectOptions {
-    Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity))).collect()
+    Severity::ALL.iter().map(|severity| (severity.to_string(), text::humanise_identifier(severity))).collect()
 }
 
 /// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
@@ -89,7 +89,7 @@ pub(super) fn kind_options() -> SelectOptions {
 }
 
 pub(crate) fn sector_options() -> SelectOptions {
-    SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect()
+    SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))).collect()
 }
 
 /// The TLP options. The first is empty and displays the text `none`, so that no label is preselected.

@@ -11,7 +11,7 @@ use cresset_matching::LocalMatches;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::text::{self, sector_name};
+use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{EuropeMap, StatusTone};
 
 const EXCERPT_CHARS: usize = 140;
@@ -57,7 +57,7 @@ impl ShowAlert for AlertEntry {
         let mut parts = vec![self.from.country_name()];
         if let Some(alert) = &self.alert {
             parts.push(kind_name(alert.kind));
-            parts.extend((!alert.sectors.is_empty()).then(|| join_abridged(alert.sectors.iter().map(sector_name), 3)));
+            parts.extend((!alert.sectors.is_empty()).then(|| join_abridged(alert.sectors.iter().map(humanise_sector_name), 3)));
         }
         parts.join(" · ")
     }
@@ -116,18 +116,18 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
     match kind {
         AlertKind::LargeScale => "Large-scale incident".to_owned(),
         AlertKind::Sensor => "Sensor report".to_owned(),
-        other => text::label(other),
+        other => text::humanise_identifier(other),
     }
 }
 
 /// Returns the URL path and title of a referenced object; `None` if it is absent or hidden. Never reads a TLP:RED title.
-pub(crate) fn resolve_reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
+pub(crate) fn find_object_path_and_title(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
     let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
     let Some(grant) = reader.with_red().resolve_visibility(&handle)?.grant() else { return Ok(None) };
     let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
     let is_red = grant.strictest_tlp() == Tlp::Red;
-    let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
+    let title = if is_red { None } else { reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
     Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn find_local_matches(
 }
 
 /// Draws a sensor's reported geometry. Returns `false` if there is none or it is outside the map.
-pub(crate) fn draw_sensor(map: &mut EuropeMap, entry: &AlertEntry) -> bool {
+pub(crate) fn draw_sensor_geometry(map: &mut EuropeMap, entry: &AlertEntry) -> bool {
     let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
     let (tone, prefix) = if entry.exercise { (StatusTone::Info, "Exercise: ") } else { (entry.tone(), "") };

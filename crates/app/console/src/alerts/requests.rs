@@ -152,7 +152,7 @@ impl ThreadPage {
         let first = first.ok_or_else(PageError::not_found)?;
 
         let subject = match &first.about {
-            Some(about) => present::resolve_reference(reader, about)?,
+            Some(about) => present::find_object_path_and_title(reader, about)?,
             None => None,
         };
         let holding = present::find_local_matches(context, reader, &first)?;

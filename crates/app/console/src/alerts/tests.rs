@@ -12,7 +12,7 @@ use crate::fixture;
 
 fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
-    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
+    Browser::signed_in(console.build_router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +60,7 @@ mod slow {
         let first = events.next().await.unwrap().unwrap();
         assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"text":""}"#));
         for account in hub.context.accounts.snapshot().all() {
-            hub.context.accounts.change(&account.id, |account| account.disabled = Some(UnixSeconds(1))).unwrap();
+            hub.context.accounts.update_account(&account.id, |account| account.disabled = Some(UnixSeconds(1))).unwrap();
         }
         while let Some(event) = events.next().await {
             assert!(event.unwrap().starts_with(b":"), "only keep-alive comments may follow");

@@ -11,7 +11,7 @@ use axum::Router;
 use axum::routing::get;
 use cresset_alerts::AlertService;
 
-pub(crate) use card::{NotesCard, find_dedicated_page, is_correctable};
+pub(crate) use card::{NotesCard, find_dedicated_page_path, is_correctable};
 
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()

@@ -14,7 +14,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render};
 use tokio::time::Instant;
 
-use crate::alerts::present::resolve_reference;
+use crate::alerts::present::find_object_path_and_title;
 use crate::navigation;
 
 const ROWS_MAX: usize = 200;
@@ -165,7 +165,7 @@ fn render_notes(
     red: RedContent,
 ) -> PageResult {
     let about = id.hyphenated();
-    let subject = resolve_reference(reader, &about)?.ok_or_else(PageError::not_found)?;
+    let subject = find_object_path_and_title(reader, &about)?.ok_or_else(PageError::not_found)?;
     let list =
         alerts.list_notes(&red.select_reader(reader), id)?.unwrap_or(NoteList { notes: Vec::new(), more: false });
     let has_closed_red = red == RedContent::Closed && has_red_notes(reader, id)?;

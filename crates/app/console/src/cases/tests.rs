@@ -15,7 +15,7 @@ use crate::fixture;
 
 fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     Browser::signed_in(
-        fixture::console(&hub.context).router(),
+        fixture::console(&hub.context).build_router(),
         &hub.context,
         &account(hub, AccountKind::Person, rights),
     )

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_ui::StatusTone;
-use cresset_ui::text::label;
+use cresset_ui::text::humanise_identifier;
 use serde_json::Value;
 
 use super::outline::{CollapsibleText, shorten_to_line};
@@ -74,7 +74,7 @@ impl Advisory {
 
         let mut references = Vec::new();
         for reference in read_array(document, "/document/references").iter().take(ITEMS_MAX) {
-            references.push((read_name(reference, "/summary"), read_name(reference, "/url")));
+            references.push((read_shortened_string(reference, "/summary"), read_shortened_string(reference, "/url")));
         }
 
         let mut vulnerabilities: Vec<Vulnerability> =
@@ -88,9 +88,9 @@ impl Advisory {
     fn parse_facts(document: &Value) -> Vec<(&'static str, String)> {
         let day = |pointer: &str| read_string(document, pointer).chars().take(10).collect::<String>();
         let facts = [
-            ("Advisory", read_name(document, "/document/tracking/id")),
-            ("Severity", label(read_name(document, "/document/aggregate_severity/text"))),
-            ("Status", label(read_name(document, "/document/tracking/status"))),
+            ("Advisory", read_shortened_string(document, "/document/tracking/id")),
+            ("Severity", humanise_identifier(read_shortened_string(document, "/document/aggregate_severity/text"))),
+            ("Status", humanise_identifier(read_shortened_string(document, "/document/tracking/status"))),
             ("Published", day("/document/tracking/initial_release_date")),
             ("Revised", day("/document/tracking/current_release_date")),
         ];
@@ -209,9 +209,9 @@ impl Remediation {
     fn new(entry: &Value, tree: &ProductTree<'_>) -> Self {
         let groups = read_array(entry, "/group_ids").iter().filter_map(|id| tree.groups.get(id.as_str()?).copied());
         Self {
-            kind: label(read_name(entry, "/category")),
+            kind: humanise_identifier(read_shortened_string(entry, "/category")),
             details: shorten_to_line(read_string(entry, "/details"), PARAGRAPH_CHARS_MAX),
-            url: read_name(entry, "/url"),
+            url: read_shortened_string(entry, "/url"),
             products: tree.resolve_names(read_array(entry, "/product_ids").iter().chain(groups.flatten())),
         }
     }
@@ -247,7 +247,7 @@ impl<'d> ProductTree<'d> {
 }
 
 /// Reads a name or URL, cut to the length that the page shows.
-fn read_name(value: &Value, pointer: &str) -> String {
+fn read_shortened_string(value: &Value, pointer: &str) -> String {
     shorten_to_line(read_string(value, pointer), NAME_CHARS_MAX)
 }
 

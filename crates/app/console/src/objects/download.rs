@@ -9,7 +9,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{FormFields, PageError, PageResult, Viewer, download_response, parse_object_id};
+use cresset_ui::{FormFields, PageError, PageResult, Viewer, build_download_response, parse_object_id};
 use tokio::time::Instant;
 
 /// Conversion targets as `(media type, query value, display name)`.
@@ -30,18 +30,18 @@ pub(super) async fn download_object(viewer: Viewer, Path(uuid): Path<String>, re
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
         let Some(object) = reader.get(&id)? else { return Ok(None) };
-        export_file(context.access.formats(), object, request.text("as")).map(Some)
+        build_download_file(context.access.formats(), object, request.text("as")).map(Some)
     });
     let Some((name, content)) = read.await? else {
         pad_latency(started).await;
         return Err(PageError::not_found());
     };
     // The content is untrusted, so use a media type that browsers do not render.
-    Ok(download_response(&name, "application/octet-stream", content))
+    Ok(build_download_response(&name, "application/octet-stream", content))
 }
 
 /// Returns the file name, prefixed with the strictest TLP, and the content. An empty `format` keeps the object's format.
-fn export_file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
+fn build_download_file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
     let tlp = object.grant().strictest_tlp();
     let stored = object.handle().stored;
     let media_type = object.view().share().media_type.clone();

@@ -10,7 +10,7 @@ use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
-use cresset_ui::text::label;
+use cresset_ui::text::humanise_identifier;
 
 use super::outline::{read_field_text, shorten_to_line};
 use super::units::{self, UnitRow};
@@ -138,7 +138,7 @@ impl IntelMqEventDetails {
             .unwrap_or_default();
         Self {
             time: time.replacen('T', " ", 1).replace("+00:00", " UTC").replace('Z', " UTC"),
-            classification: label(read_short_field(unit, "classification.type").unwrap_or_else(|| "event".to_owned())),
+            classification: humanise_identifier(read_short_field(unit, "classification.type").unwrap_or_else(|| "event".to_owned())),
             malware: read_short_field(unit, "malware.name"),
             values: Vec::new(),
         }

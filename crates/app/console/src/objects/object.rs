@@ -28,7 +28,7 @@ use super::naming::{CLOSED, TitledObject, format_origin};
 use super::outline::TopicNameList;
 use super::sightings::{ObjectSightingCounts, SightingRowCounts};
 use super::units::{self, UnitRow};
-use crate::cases::{NotesCard, find_dedicated_page};
+use crate::cases::{NotesCard, find_dedicated_page_path};
 
 const VERSIONS_MAX: usize = 20;
 
@@ -122,7 +122,7 @@ async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -
     let started = Instant::now();
     let id = parse_object_id(uuid)?;
     let person = viewer.clone();
-    let read = viewer.read(move |reader| render_object(&person, reader, &id, request));
+    let read = viewer.read(move |reader| render_object_or_redirect(&person, reader, &id, request));
     let Some(response) = read.await? else {
         // The response time must not distinguish a hidden object from an absent one.
         pad_latency(started).await;
@@ -134,7 +134,7 @@ async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -
 /// Renders the web page of a shared object, or redirects to the dedicated page for its type. Parts labelled
 /// TLP:RED, the most restricted level, are shown only on request. Returns `None` both if the object is absent and
 /// if it is hidden from the viewer, who must not be able to tell the difference.
-fn render_object(
+fn render_object_or_redirect(
     viewer: &Viewer,
     reader: &Reader<'_>,
     id: &ObjectUuid,
@@ -207,7 +207,7 @@ fn render_opened_object(
 
     // Cases, notes and messages have their own pages too, but are recognised only once they are open.
     let may_redirect = !as_parts && !request.opens_red;
-    if may_redirect && let Some(path) = find_dedicated_page(reader, object)? {
+    if may_redirect && let Some(path) = find_dedicated_page_path(reader, object)? {
         return Ok(Redirect::to(&path).into_response());
     }
 
@@ -245,7 +245,7 @@ impl ObjectPageDetails {
         let grant = object.grant();
 
         // Its history: the entry in the provenance log, its versions, and the objects that it was derived from.
-        let leaf = locate_leaf(context, object);
+        let leaf = find_log_position(context, object);
         let versions = list_visible_versions(reader, &handle.object.uuid)?;
         let inputs = list_visible_inputs(reader, handle)?;
 
@@ -257,7 +257,7 @@ impl ObjectPageDetails {
         let times = object.times(schema);
 
         // Its provenance: which hubs have confirmed the log entry, and where the object came from.
-        let witnessed = context.access.anchoring_summary(handle)?;
+        let witnessed = context.access.load_anchoring_summary(handle)?;
         let transferred = reader.find_transfer_origin(object)?;
         let is_local = handle.origin == context.hub.id();
         let queued = describe_queued_deliveries(context, object)?;
@@ -267,7 +267,7 @@ impl ObjectPageDetails {
             what,
             may_concern_constituents: kind.may_concern_constituents(),
             tlp: grant.strictest_tlp(),
-            limits: units::describe_object_limits(context, object),
+            limits: units::describe_object_restrictions(context, object),
             conversions: if content.overview.has_indicators { list_conversion_formats(media_type) } else { Vec::new() },
             content,
             observed: times.observed.map(|(first, last)| format_day_range(first, last)),
@@ -305,7 +305,7 @@ impl ObjectPageDetails {
 /// Lists the objects that this one was derived from, as far as the reader may see them.
 fn list_visible_inputs(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<TitledObject>, PageError> {
     let mut inputs = Vec::new();
-    for input in reader.visible_inputs(handle)? {
+    for input in reader.list_visible_inputs(handle)? {
         inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
     }
     Ok(inputs)
@@ -326,7 +326,7 @@ fn describe_queued_deliveries(context: &GatewayContext, object: &AuthorisedView)
 }
 
 /// Returns the log origin and leaf index of an object; `None` if they would identify an anonymous publisher.
-fn locate_leaf(context: &GatewayContext, object: &AuthorisedView) -> Option<(String, u64)> {
+fn find_log_position(context: &GatewayContext, object: &AuthorisedView) -> Option<(String, u64)> {
     if object.grant().is_anonymous() {
         return None;
     }
@@ -342,7 +342,7 @@ fn locate_leaf(context: &GatewayContext, object: &AuthorisedView) -> Option<(Str
 fn list_visible_versions(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, PageError> {
     let mut versions = Vec::new();
     for version in reader.list_version_handles(id)?.into_iter().rev() {
-        if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.decide_uncached(&version)?.is_some() {
+        if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.decide_grant_uncached(&version)?.is_some() {
             versions.push(version);
         }
     }

@@ -184,7 +184,7 @@ fn find_description(unit: &Unit) -> Option<(usize, CollapsibleText)> {
 
 impl CollapsibleText {
     pub(super) fn new(heading: &str, text: &str) -> Self {
-        let (truncated, is_cut) = truncate_lines(text.trim(), TEXT_CHARS_MAX);
+        let (truncated, is_cut) = truncate_and_escape_text(text.trim(), TEXT_CHARS_MAX);
         let end = match truncated.char_indices().nth(LEAD_CHARS_MAX) {
             Some((at, _)) => truncated.get(..at).and_then(|lead| lead.rfind('\n').or(lead.rfind(' '))).unwrap_or(at),
             None => truncated.len(),
@@ -200,14 +200,14 @@ impl CollapsibleText {
 }
 
 /// Truncates a text, keeping line breaks and indentation. Also returns whether anything was cut.
-pub(super) fn truncate_lines(text: &str, chars_max: usize) -> (String, bool) {
+pub(super) fn truncate_and_escape_text(text: &str, chars_max: usize) -> (String, bool) {
     let truncated: String = text.chars().take(chars_max).collect();
     let lines: Vec<String> = truncated.lines().map(|line| escape_untrusted(&line.replace('\t', "    "))).collect();
     (lines.join("\n"), truncated.len() < text.len())
 }
 
 pub(super) fn shorten_to_line(text: &str, chars_max: usize) -> String {
-    let (truncated, is_cut) = truncate_lines(text.trim(), chars_max);
+    let (truncated, is_cut) = truncate_and_escape_text(text.trim(), chars_max);
     truncated.replace('\n', " ") + if is_cut { "…" } else { "" }
 }
 

@@ -31,7 +31,7 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, label: &str) {
 
 fn sign_in(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
-    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
+    Browser::signed_in(console.build_router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,9 +2,9 @@
 
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::text::label;
+use cresset_ui::text::humanise_identifier;
 
-use super::outline::{read_field_text, shorten_to_line, truncate_lines};
+use super::outline::{read_field_text, shorten_to_line, truncate_and_escape_text};
 
 /// Maximum number of metadata fields, and of values, per rule.
 const ITEMS_MAX: usize = 16;
@@ -28,7 +28,7 @@ impl DetectionRuleView {
     pub(super) fn new(unit: &Unit) -> Self {
         let [name, text, mentions] =
             ["name", "text", "mentions"].map(|key| read_field_text(unit, key).unwrap_or_default());
-        let (source, is_cut) = truncate_lines(text.trim_matches(['\r', '\n']), SOURCE_CHARS_MAX);
+        let (source, is_cut) = truncate_and_escape_text(text.trim_matches(['\r', '\n']), SOURCE_CHARS_MAX);
         let meta = if unit.type_name == "sigma" { parse_sigma_meta(&source) } else { parse_yara_meta(&source) };
         let meta = meta.into_iter().filter(|(_, value)| !value.is_empty()).take(ITEMS_MAX);
         // Skip UUIDs: a rule's id is not an indicator.
@@ -37,7 +37,7 @@ impl DetectionRuleView {
         Self {
             name: shorten_to_line(&name, FIELD_CHARS_MAX),
             tlp: unit.marking.tlp,
-            meta: meta.map(|(key, value)| (label(key), shorten_to_line(&value, FIELD_CHARS_MAX))).collect(),
+            meta: meta.map(|(key, value)| (humanise_identifier(key), shorten_to_line(&value, FIELD_CHARS_MAX))).collect(),
             values: values.take(ITEMS_MAX).map(str::to_owned).collect(),
             source,
             is_cut,

@@ -11,7 +11,7 @@ use cresset_interop::indicator::indicators;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
-use cresset_ui::text::country;
+use cresset_ui::text::look_up_country_name;
 use cresset_ui::{Form, FormFields, PageError, PageResult, Viewer, parse_object_id};
 
 const SOURCE: &str = "console";
@@ -54,7 +54,7 @@ impl ObjectSightingCounts {
             let reporter = match &entry.reported.reporter {
                 SightingReporter::Account { .. } => "This hub".to_owned(),
                 SightingReporter::Hub { hub, .. } => match snapshot.roster.hub(hub) {
-                    Some(hub) if entry.is_attributable => country(hub.country),
+                    Some(hub) if entry.is_attributable => look_up_country_name(hub.country),
                     _ => "Not named".to_owned(),
                 },
             };

@@ -15,7 +15,7 @@ const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
 
 fn browser(hub: &TestGateway, rights: &[TestPermission]) -> Browser {
     let console = fixture::console(&hub.context);
-    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
+    Browser::signed_in(console.build_router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
 /// Publishes a document and returns the URL path of its page.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AuthorisedView;
-use cresset_hub::catalog::title;
+use cresset_hub::catalog::extract_short_title;
 use cresset_hub::text::{escape_untrusted, title_with_exercise_marker};
 use cresset_interop::fields::text;
 use cresset_interop::observable::values_in;
@@ -13,7 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
-use cresset_ui::text::utc;
+use cresset_ui::text::format_utc_date_time;
 
 /// Longer texts are collapsed.
 const LINE_CHARS_MAX: usize = 240;
@@ -57,9 +57,9 @@ pub(crate) fn build_rows_in_range(
 pub(super) fn build_rows_at(context: &GatewayContext, object: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
     let schema = find_schema(context, object);
     let units = object.view().units();
-    let general = describe_object_limits(context, object);
+    let general = describe_object_restrictions(context, object);
     let row = |position: usize, unit: &Unit| {
-        let mut limits = describe_limits(context, &unit.marking);
+        let mut limits = describe_handling_restrictions(context, &unit.marking);
         limits.retain(|limit| !general.contains(limit));
         UnitRow { limits, ..UnitRow::new(schema, position, unit) }
     };
@@ -67,7 +67,7 @@ pub(super) fn build_rows_at(context: &GatewayContext, object: &AuthorisedView, p
 }
 
 pub(crate) fn format_heading(context: &GatewayContext, object: &AuthorisedView) -> String {
-    let title = title(find_schema(context, object), object.view().units());
+    let title = extract_short_title(find_schema(context, object), object.view().units());
     title_with_exercise_marker(if title.is_empty() { UNTITLED } else { &title }, object.grant().shows_exercise())
 }
 
@@ -76,27 +76,27 @@ pub(crate) fn find_schema<'c>(context: &'c GatewayContext, object: &AuthorisedVi
 }
 
 /// The whole object's handling restrictions other than TLP.
-pub(crate) fn describe_object_limits(context: &GatewayContext, object: &AuthorisedView) -> Vec<String> {
+pub(crate) fn describe_object_restrictions(context: &GatewayContext, object: &AuthorisedView) -> Vec<String> {
     let container = object.view().units().of_kind(UnitKind::Container).next();
-    container.map(|unit| describe_limits(context, &unit.marking)).unwrap_or_default()
+    container.map(|unit| describe_handling_restrictions(context, &unit.marking)).unwrap_or_default()
 }
 
 /// Describes each handling restriction of a marking other than its TLP, such as "only to DE, FR".
-fn describe_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
-    let mut limits = describe_usage_limits(marking);
-    limits.extend(describe_recipient_limits(context, marking));
+fn describe_handling_restrictions(context: &GatewayContext, marking: &Marking) -> Vec<String> {
+    let mut limits = describe_usage_restrictions(marking);
+    limits.extend(describe_recipient_restrictions(context, marking));
 
     if let Some(time) = marking.not_before {
-        limits.push(format!("embargo until {}", utc(time)));
+        limits.push(format!("embargo until {}", format_utc_date_time(time)));
     }
     if let Some(time) = marking.destroy_by {
-        limits.push(format!("destroy by {}", utc(time)));
+        limits.push(format!("destroy by {}", format_utc_date_time(time)));
     }
     limits
 }
 
 /// Describes what the content is, and what may be done with it.
-fn describe_usage_limits(marking: &Marking) -> Vec<String> {
+fn describe_usage_restrictions(marking: &Marking) -> Vec<String> {
     let mut limits = Vec::new();
     if marking.exercise {
         limits.push("exercise".to_owned());
@@ -117,7 +117,7 @@ fn describe_usage_limits(marking: &Marking) -> Vec<String> {
 }
 
 /// Describes who may receive the content.
-fn describe_recipient_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
+fn describe_recipient_restrictions(context: &GatewayContext, marking: &Marking) -> Vec<String> {
     let mut limits = Vec::new();
     if let Some(allowed) = &marking.releasable_to {
         let names = allowed.iter().map(ToString::to_string).collect();

@@ -15,7 +15,7 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::text::{counted, sentence, utc};
+use cresset_ui::text::{format_count_with_noun, capitalise_first_letter, format_utc_date_time};
 use cresset_ui::{
     Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render_with_status,
 };
@@ -128,14 +128,14 @@ fn list_derived_objects(
     object: &ObjectUuid,
 ) -> Result<Vec<TitledObject>, PageError> {
     let mut derived = Vec::new();
-    for id in register.derived_objects(object)? {
+    for id in register.list_derived_objects(object)? {
         derived.extend(find_titled_object(register, reader, &id)?);
     }
     Ok(derived)
 }
 
 fn render_list(register: &WithdrawalRegister, viewer: &Viewer, reader: &Reader<'_>, form: FormFields) -> PageResult {
-    let list = register.list(reader, LISTED)?;
+    let list = register.list_visible(reader, LISTED)?;
     let own = list.own.iter().map(|withdrawal| &withdrawal.object);
     let received = list.received.iter().map(|withdrawal| &withdrawal.object);
 
@@ -298,8 +298,8 @@ impl ShowCopy for CopyStatus {
 
     fn format_status_detail(&self) -> String {
         match (self.state, self.destruction) {
-            (CopyState::Scheduled, Some(time)) => format!("To be destroyed {}", utc(time)),
-            (_, Some(time)) => utc(time),
+            (CopyState::Scheduled, Some(time)) => format!("To be destroyed {}", format_utc_date_time(time)),
+            (_, Some(time)) => format_utc_date_time(time),
             (_, None) => self.ground.clone().unwrap_or_default(),
         }
     }
@@ -319,7 +319,7 @@ impl ShowCopy for HubReceipt {
     }
 
     fn format_status_detail(&self) -> String {
-        self.undelivered.map_or_else(|| self.copy.format_status_detail(), |reason| sentence(reason.advice()))
+        self.undelivered.map_or_else(|| self.copy.format_status_detail(), |reason| capitalise_first_letter(reason.advice()))
     }
 }
 
@@ -336,7 +336,7 @@ impl ShowWithdrawal for OwnWithdrawal {
         let worst = tones.iter().copied().filter(|tone| *tone != StatusTone::Ok).max().unwrap_or(StatusTone::Ok);
         match tones.len() {
             0 => (StatusTone::Ok, "No other hub had it".to_owned()),
-            all => (worst, format!("{done} of {}", counted(all, "hub"))),
+            all => (worst, format!("{done} of {}", format_count_with_noun(all, "hub"))),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn list_indicators_to_unblock(
     reader: &Reader<'_>,
     newest: &ObjectHandle,
 ) -> Result<Vec<(String, String)>, StoreError> {
-    let object = if newest.is_withdrawn { reader.open_superseded(newest)? } else { None };
+    let object = if newest.is_withdrawn { reader.open_version_unlogged(newest)? } else { None };
     let Some(object) = object else { return Ok(Vec::new()) };
     let detected =
         indicators(units::find_schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);

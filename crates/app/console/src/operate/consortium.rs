@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use cresset_control::contacts::types::ContactEntry;
 use cresset_hub::history::{HistoryProgress, OutgoingHistory};
-use cresset_ui::text::{counted, country, sentence};
+use cresset_ui::text::{format_count_with_noun, look_up_country_name, capitalise_first_letter};
 use cresset_ui::{CountryShade, EuropeMap, Page, PageResult, StatusTone, Viewer, render};
 
 use crate::navigation;
@@ -34,11 +34,11 @@ pub(super) async fn show_consortium(State(operations): Operations, viewer: Viewe
     // The worst status is drawn last, so it colours a country that has several hubs. The table lists it first.
     members.sort_by_key(|member| member.verdict);
     let map = draw_status_map(&members);
-    members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), country(&member.country)));
+    members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), look_up_country_name(&member.country)));
 
     let roster = viewer.context().hub.membership().roster.clone();
     let connected = members.iter().filter(|member| !member.is_local && member.verdict == HealthLevel::Ok).count();
-    let others = counted(members.len().saturating_sub(1), "other hub");
+    let others = format_count_with_noun(members.len().saturating_sub(1), "other hub");
     let lead =
         format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
 
@@ -75,7 +75,7 @@ impl MemberHubRow {
 
 impl ConsortiumPage {
     fn format_history_state(&self, history: &OutgoingHistory) -> String {
-        sentence(history.state.name().replace('-', " "))
+        capitalise_first_letter(history.state.name().replace('-', " "))
     }
 
     fn format_addresses(&self, contact: &ContactEntry) -> String {

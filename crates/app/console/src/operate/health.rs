@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_ui::text::counted;
+use cresset_ui::text::format_count_with_noun;
 use cresset_ui::{Page, PageResult, Viewer, render};
 
 use crate::navigation;
@@ -24,8 +24,8 @@ pub(super) async fn show_health(State(operations): Operations, viewer: Viewer) -
     let count = checks.iter().filter(|check| check.verdict == verdict).count();
     let headline = match verdict {
         HealthLevel::Ok => "This hub is healthy".to_owned(),
-        HealthLevel::Warning => format!("This hub works, with {}", counted(count, "warning")),
-        HealthLevel::Fault => format!("This hub has {}", counted(count, "fault")),
+        HealthLevel::Warning => format!("This hub works, with {}", format_count_with_noun(count, "warning")),
+        HealthLevel::Fault => format!("This hub has {}", format_count_with_noun(count, "fault")),
     };
     render(&HealthPage { page: viewer.new_page(navigation::HEALTH, "Health"), verdict, headline, checks })
 }

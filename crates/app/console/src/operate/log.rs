@@ -6,9 +6,9 @@ use cresset_control::log::types::LogEntriesResponse;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_ui::text::{country, sentence};
+use cresset_ui::text::{look_up_country_name, capitalise_first_letter};
 use cresset_ui::{
-    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, download_response, render, render_with_status,
+    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, build_download_response, render, render_with_status,
 };
 
 use crate::navigation;
@@ -59,7 +59,7 @@ impl LogExcerpt {
         index_or_hash: Option<&str>,
     ) -> Result<Self, PageError> {
         let logs = &operations.logs;
-        let confirmation = logs.load_confirmation(origin)?.explain_status();
+        let confirmation = logs.load_confirmation_status(origin)?.explain_status();
         let (log, leaves) = logs.list_leaves(origin, before, LEAVES)?;
         let search_result = index_or_hash.map(|index_or_hash| logs.find_leaf(origin, index_or_hash));
         Ok(Self { log, leaves, confirmation, search_result })
@@ -76,7 +76,7 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
     // The store blocks, so read everything in one call on another thread.
     let read = move || LogExcerpt::load(&operations, origin.as_deref(), before, index_or_hash.as_deref());
     let LogExcerpt { log, leaves, confirmation, search_result } = viewer.run_blocking_for_page(read).await?;
-    let found = leaf_or_field_error(&mut form, search_result)?;
+    let found = take_leaf_or_record_error(&mut form, search_result)?;
 
     // Offer the logs of all hubs, with the current one selected.
     let roster = viewer.context().hub.membership().roster.clone();
@@ -95,7 +95,7 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
 }
 
 /// Returns the leaf that was found. A failed search becomes a field error, so that the log is still shown.
-fn leaf_or_field_error(
+fn take_leaf_or_record_error(
     form: &mut FormFields,
     search_result: Option<Result<Option<Leaf>, ServiceError>>,
 ) -> Result<Option<Leaf>, PageError> {
@@ -113,7 +113,7 @@ fn list_log_options(hubs: &[HubEntry]) -> Vec<(String, String)> {
     let mut options = Vec::new();
     for hub in hubs {
         for log in &hub.logs {
-            options.push((log.origin.to_string(), format!("{} ({})", country(hub.country), log.origin)));
+            options.push((log.origin.to_string(), format!("{} ({})", look_up_country_name(hub.country), log.origin)));
         }
     }
     options.sort_by(|a, b| a.1.cmp(&b.1));
@@ -127,7 +127,7 @@ pub(super) async fn download_proof(State(operations): Operations, viewer: Viewer
             Ok(operations.logs.prove_inclusion(query.optional_text("origin").as_deref(), index)?)
         })
         .await?;
-    Ok(download_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
+    Ok(build_download_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
 pub(super) async fn show_access_log(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
@@ -151,7 +151,7 @@ impl Leaf {
         if self.is_partly_confirmed() {
             format!("{} of {} confirmations", self.confirmed_by.len(), self.needed)
         } else {
-            sentence(self.level)
+            capitalise_first_letter(self.level)
         }
     }
 

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ServiceError;
-use cresset_ui::text::country;
+use cresset_ui::text::look_up_country_name;
 use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with_status};
 
 use crate::navigation;
@@ -74,7 +74,7 @@ fn list_other_hubs(hub: &HubInfo) -> Vec<(String, String)> {
     let roster = hub.membership().roster.clone();
     let others = roster.hubs().iter().filter(|other| other.id != hub.id());
     let mut hubs: Vec<_> =
-        others.map(|hub| (hub.domain.clone(), format!("{} ({})", country(hub.country), hub.domain))).collect();
+        others.map(|hub| (hub.domain.clone(), format!("{} ({})", look_up_country_name(hub.country), hub.domain))).collect();
     hubs.sort_by(|a, b| a.1.cmp(&b.1));
     hubs
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{AccessService, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
-use cresset_hub::catalog::title;
+use cresset_hub::catalog::extract_short_title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::CONSOLE_USER_BIT;
 use cresset_hub::publish::Publisher;
@@ -47,7 +47,7 @@ impl Memo for PendingObjectSummary {
 
 impl PendingDocumentReader {
     /// Creates a handle for an object of queue item `id`, which must be below 2^56.
-    pub(super) fn create_handle(
+    pub(super) fn build_unpublished_object(
         &self,
         (kind, id): (PendingKind, u64),
         (uuid, version): (ObjectUuid, ObjectVersion),
@@ -93,7 +93,7 @@ impl PendingDocumentReader {
     fn summarise_view(&self, authorised: &AuthorisedView) -> PendingObjectSummary {
         let view = authorised.view();
         let grant = authorised.grant();
-        let title = title(self.access.formats().schema(&view.share().media_type), view.units());
+        let title = extract_short_title(self.access.formats().schema(&view.share().media_type), view.units());
         PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all_unchanged() }
     }
 }
@@ -123,17 +123,17 @@ impl UnpublishedObject {
     }
 
     fn is_authored_by(&self, reader: &Reader<'_>) -> bool {
-        self.author == Some(reader_user_number(reader))
+        self.author == Some(derive_reader_user_number(reader))
     }
 }
 
 /// The numeric user id that identifies the reader's account in the record of operator actions.
-pub(super) fn reader_user_number(reader: &Reader<'_>) -> u32 {
+pub(super) fn derive_reader_user_number(reader: &Reader<'_>) -> u32 {
     derive_user_number(&reader.principal().account)
 }
 
-pub(super) fn to_caller(reader: &Reader<'_>) -> Caller {
-    Caller { uid: Some(reader_user_number(reader)) }
+pub(super) fn identify_caller(reader: &Reader<'_>) -> Caller {
+    Caller { uid: Some(derive_reader_user_number(reader)) }
 }
 
 /// Returns the name of the account with this user number, or `user N` if there is none.

@@ -30,7 +30,7 @@ pub(super) fn plan_release(
     let response = block_on(publisher.publish(Some(maker), input.document.clone(), query))?;
     let file = response.plan.and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
     let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
-    let plan = publisher.read_plan(&file)?;
+    let plan = publisher.decode_and_validate_plan(&file)?;
 
     let maker_name = find_user_name(&documents.accounts, maker);
     let has_effect = response.objects.iter().any(PublishedObject::has_effect);

@@ -14,14 +14,14 @@ use cresset_hub::log::status::{self, SigningStatus};
 use cresset_hub::text::format_time_span;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_ui::text::sentence;
+use cresset_ui::text::capitalise_first_letter;
 
 use super::status::{HealthCheck, HealthLevel, suggest_connection_remedy};
 
 /// Backup age that causes a warning: daily backups, plus one day of grace.
 const BACKUP_AGE_MAX_S: u64 = 2 * SECONDS_PER_DAY;
 
-pub(super) fn check_hub(
+pub(super) fn run_core_health_checks(
     lifecycle: &LifecycleService,
     disk: &StoreMaintenance,
     status: &StatusService,
@@ -30,8 +30,8 @@ pub(super) fn check_hub(
     let now = log.now();
     let mut checks = vec![check_signing(log), check_token(lifecycle), check_storage(disk)];
     let peers = status.list_peers().peers;
-    checks.extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_finding));
-    checks.extend(status.collect_deadlines().iter().map(|one| convert_finding(check_deadline(one, now))));
+    checks.extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
+    checks.extend(status.collect_deadlines().iter().map(|one| convert_to_health_check(check_deadline(one, now))));
 
     // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
     if disk.database_dir().is_some() || disk.last_backup_time().is_some() {
@@ -43,13 +43,13 @@ pub(super) fn check_hub(
     checks
 }
 
-fn convert_finding(found: Finding) -> HealthCheck {
+fn convert_to_health_check(found: Finding) -> HealthCheck {
     let verdict = match found.verdict {
         Verdict::Ok => HealthLevel::Ok,
         Verdict::Warn => HealthLevel::Warning,
         Verdict::Fail => HealthLevel::Fault,
     };
-    new_check(&sentence(found.check), verdict, found.finding, found.remedy.unwrap_or_default())
+    new_check(&capitalise_first_letter(found.check), verdict, found.finding, found.remedy.unwrap_or_default())
 }
 
 /// Returns a warning if the connection is failing.
@@ -62,7 +62,7 @@ pub(super) fn check_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, 
     let warning = |finding: &str, remedy: &str| new_check("Block lists", HealthLevel::Warning, finding, remedy);
     let growth = (!lists.waiting_sources().is_empty())
         .then(|| warning("a source suddenly added many values, which await an operator's approval", GROWTH_REMEDY));
-    let pap = lists.pap_withholds_newest()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
+    let pap = lists.are_newest_withheld_by_pap()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
     Ok(growth.into_iter().chain(pap).collect())
 }
 
@@ -87,7 +87,7 @@ fn check_token(lifecycle: &LifecycleService) -> HealthCheck {
 }
 
 fn check_storage(disk: &StoreMaintenance) -> HealthCheck {
-    if let DiskState::Faulty(state) = disk.disk_state() {
+    if let DiskState::Faulty(state) = disk.assess_disk_state() {
         return new_check("Disk", HealthLevel::Fault, state, "`cresset doctor` checks the disk and the data keys");
     }
     let Some(directory) = disk.database_dir() else {

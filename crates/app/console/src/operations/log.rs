@@ -65,7 +65,7 @@ impl LogReader {
     }
 
     /// Reports how much of a log other Member States have witnessed, as an audit export would show it now.
-    pub(crate) fn load_confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
+    pub(crate) fn load_confirmation_status(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
         let log = self.logs.resolve_log_or_own(origin)?;
         let size = self.log.logs().log_size(&log)?.0;
         Ok(ConfirmationSnapshot::load(&self.log, &log)?.compute_confirmation(size, None)?)

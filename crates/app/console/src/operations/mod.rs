@@ -134,6 +134,6 @@ impl OperatorServices {
 impl ReportPlanner for OperatorServices {
     fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError> {
         let source = DocumentSource::Derived { document, inputs: report.inputs };
-        Ok(PendingKind::Plan.path(self.releases.create_plan(reader, source, ReleaseOptions::default())?))
+        Ok(PendingKind::Plan.path(self.releases.create_and_store_plan(reader, source, ReleaseOptions::default())?))
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct NodeMonitor {
 
 impl NodeMonitor {
     pub(crate) fn run_health_checks(&self) -> Result<Vec<HealthCheck>, ServiceError> {
-        let mut checks = health::check_hub(&self.lifecycle, &self.disk, &self.status);
+        let mut checks = health::run_core_health_checks(&self.lifecycle, &self.disk, &self.status);
         checks.extend(health::check_block_lists(&self.block_lists)?);
         checks.extend(self.list_connections().into_iter().filter_map(health::check_connection));
         Ok(checks)

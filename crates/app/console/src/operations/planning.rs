@@ -19,7 +19,7 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::documents::{
-    PendingDocumentReader, block_on, derive_user_number, find_user_name, not_found_error, reader_user_number, to_caller,
+    PendingDocumentReader, block_on, derive_user_number, find_user_name, not_found_error, derive_reader_user_number, identify_caller,
 };
 use super::dry_run::plan_release;
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
@@ -42,7 +42,7 @@ pub(crate) struct ConsoleReleasePlanner {
 
 impl ConsoleReleasePlanner {
     /// Makes a dry run and keeps its plan; returns the plan's number.
-    pub(crate) fn create_plan(
+    pub(crate) fn create_and_store_plan(
         &self,
         reader: &Reader<'_>,
         source: DocumentSource,
@@ -50,7 +50,7 @@ impl ConsoleReleasePlanner {
     ) -> Result<u64, ServiceError> {
         let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
         let plan =
-            plan_release(&self.documents, reader_user_number(reader), self.load_input(reader, source)?, options)?;
+            plan_release(&self.documents, derive_reader_user_number(reader), self.load_plan_input(reader, source)?, options)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
@@ -67,7 +67,7 @@ impl ConsoleReleasePlanner {
 
     /// Whether the reader has supplied the document of a plan.
     pub(crate) fn is_author(&self, reader: &Reader<'_>, id: u64) -> bool {
-        let own = PlanOrigin::Upload(reader_user_number(reader));
+        let own = PlanOrigin::Upload(derive_reader_user_number(reader));
         self.plans.pending.list().iter().any(|plan| plan.id == id && plan.input.origin == own)
     }
 
@@ -81,7 +81,7 @@ impl ConsoleReleasePlanner {
         let mut objects = Vec::new();
         let mut is_author_only = false;
         for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
-            let unpublished = self.plans.create_handle(&plan, &object.view);
+            let unpublished = self.plans.build_unpublished_object(&plan, &object.view);
             let Some(view) = unpublished.open_if_fully_visible(reader, object.view.clone())? else { return Ok(None) };
 
             // An author always sees their own upload. Find out whether policy alone would allow that too.
@@ -89,7 +89,7 @@ impl ConsoleReleasePlanner {
             is_author_only |= !policy_grant.is_some_and(|grant| grant.shows_all_unchanged());
 
             let warnings = [describe_visible_changes(reader, affected)?, object.warnings.clone()].concat();
-            let hubs = self.explain_recipients(&engine, &planned.table);
+            let hubs = self.explain_decisions_per_hub(&engine, &planned.table);
             objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
         }
 
@@ -135,7 +135,7 @@ impl ConsoleReleasePlanner {
         })
     }
 
-    pub(crate) fn approve(
+    pub(crate) fn approve_plan(
         &self,
         reader: &Reader<'_>,
         method: SignInMethod,
@@ -143,14 +143,14 @@ impl ConsoleReleasePlanner {
         digest: &str,
     ) -> Result<(), ServiceError> {
         let plan = self.find_confirmed_plan(reader, id, digest)?;
-        if plan.maker == reader_user_number(reader)
-            || plan.input.origin == PlanOrigin::Upload(reader_user_number(reader))
+        if plan.maker == derive_reader_user_number(reader)
+            || plan.input.origin == PlanOrigin::Upload(derive_reader_user_number(reader))
         {
             return Err(ServiceError::usage_error("you cannot approve your own plan")
                 .with_hint("a second person signs in and approves it"));
         }
         let (query, body) = encode_plan_request(&plan);
-        self.approvals.record_approval_by_user(reader_user_number(reader), method, query, &body).map(drop)
+        self.approvals.record_approval_by_user(derive_reader_user_number(reader), method, query, &body).map(drop)
     }
 
     /// Publishes the release plan `id`, or fails without releasing anything. `digest` identifies the plan that the
@@ -174,7 +174,7 @@ impl ConsoleReleasePlanner {
 
         // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
-        self.check_two_people(method, &plan.plan)?;
+        self.enforce_two_person_rule(method, &plan.plan)?;
 
         // Remove the plan first, so that a double click releases it only once.
         if !self.plans.pending.remove(id) {
@@ -194,8 +194,8 @@ impl ConsoleReleasePlanner {
     }
 
     /// Loads the document to plan, with its publish options. A queued item is loaded only if the reader may see it.
-    fn load_input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
-        let upload = PlanOrigin::Upload(reader_user_number(reader));
+    fn load_plan_input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
+        let upload = PlanOrigin::Upload(derive_reader_user_number(reader));
 
         match source {
             DocumentSource::File(content, query) => self.convert_uploaded_file(upload, content, *query),
@@ -234,7 +234,7 @@ impl ConsoleReleasePlanner {
     /// Loads a document that an account has contributed, if the reader may see it.
     fn load_contribution_input(&self, reader: &Reader<'_>, id: u64) -> Result<PlanInput, ServiceError> {
         self.queues.require_visible(reader, PendingKind::Contribution, id)?;
-        let (summary, document) = self.queues.submissions.load_document(&self.documents.accounts, id)?;
+        let (summary, document) = self.queues.submissions.load_summary_and_document(&self.documents.accounts, id)?;
         let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
         Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
     }
@@ -269,7 +269,7 @@ impl ConsoleReleasePlanner {
         reader: &Reader<'_>,
         answer: ReviewAnswerRequest,
     ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
-        let response = block_on(self.queues.reviews.answer_case(to_caller(reader), answer))?;
+        let response = block_on(self.queues.reviews.answer_case(identify_caller(reader), answer))?;
 
         // The answer changes only this copy, so tell the operator what to correct in the source system.
         let mut notes = Vec::new();
@@ -297,7 +297,7 @@ impl ConsoleReleasePlanner {
     }
 
     /// Enforces the two-person rule. The person who releases a plan counts as one of the two.
-    fn check_two_people(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
+    fn enforce_two_person_rule(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
         let publisher = &self.documents.publisher;
         let accounts = self.documents.accounts.snapshot();
         let rule = publisher.policy().second_person;
@@ -340,7 +340,7 @@ impl ConsoleReleasePlanner {
 
     fn execute_plan(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
         if let PlanOrigin::Contribution(id) = plan.input.origin {
-            return block_on(self.queues.submissions.publish_planned(to_caller(reader), id, plan.file.clone()));
+            return block_on(self.queues.submissions.publish_contribution_with_plan(identify_caller(reader), id, plan.file.clone()));
         }
 
         let (PlanQuery { plan_bytes, .. }, body) = encode_plan_request(plan);
@@ -350,10 +350,10 @@ impl ConsoleReleasePlanner {
             && describe_visible_changes(reader, &affected)?.len() == affected.len();
         let query =
             PublishQuery { plan_bytes, hold_s: plan.options.hold_s, confirm_withdrawals, ..PublishQuery::default() };
-        block_on(self.documents.publisher.publish(Some(reader_user_number(reader)), body, query))
+        block_on(self.documents.publisher.publish(Some(derive_reader_user_number(reader)), body, query))
     }
 
-    fn explain_recipients(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {
+    fn explain_decisions_per_hub(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {
         let snapshot = self.documents.publisher.membership().snapshot();
         let hubs = table.recipients.iter().enumerate().filter_map(|(at, recipient)| {
             let hub = snapshot.roster.hub(&recipient.hub)?;

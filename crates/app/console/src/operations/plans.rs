@@ -53,7 +53,7 @@ impl PendingPlanReader {
         let mut summaries = Vec::new();
         for object in &plan.objects {
             // The object is not stored yet, so the access check takes its content from the plan.
-            let unpublished = self.create_handle(plan, &object.view);
+            let unpublished = self.build_unpublished_object(plan, &object.view);
             match self.documents.summarise_object(reader, &unpublished, || Some(object.view.clone()))? {
                 Some(summary) => summaries.push(summary),
                 None => return Ok(None),
@@ -90,12 +90,12 @@ impl PendingPlanReader {
         })
     }
 
-    pub(super) fn create_handle(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {
+    pub(super) fn build_unpublished_object(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {
         let author = match plan.input.origin {
             PlanOrigin::Upload(user) => Some(user),
             PlanOrigin::Review(_) | PlanOrigin::Contribution(_) => None,
         };
         let object = (view.share().uuid, view.share().version);
-        self.documents.create_handle((PendingKind::Plan, plan.id), object, plan.plan.made, author)
+        self.documents.build_unpublished_object((PendingKind::Plan, plan.id), object, plan.plan.made, author)
     }
 }

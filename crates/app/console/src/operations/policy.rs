@@ -55,7 +55,7 @@ impl PolicyReader {
     pub(crate) fn load_active_policy(&self) -> Result<PolicyInForce, ServiceError> {
         let engine = self.publisher.policy().current_engine();
         Ok(PolicyInForce {
-            bundles: self.policies.active_policy()?.bundles.into_iter().map(|text| text.bundle).collect(),
+            bundles: self.policies.load_active_policy()?.bundles.into_iter().map(|text| text.bundle).collect(),
             rules: engine.rules().cloned().collect(),
             fault: self.publisher.policy().fault().map(|fault| fault.problem().one_line()),
             history: self.policies.list_changes()?.into_iter().rev().collect(),
@@ -69,14 +69,14 @@ impl PolicyReader {
         let mut named = PublishParameters::default();
         named.addressing.to.insert(hub);
         let preview = |tlp| {
-            let unaddressed = self.plan_sample_event(tlp, &PublishParameters::default(), &hub)?;
-            Ok(TlpReleasePreview { tlp, unaddressed, addressed: self.plan_sample_event(tlp, &named, &hub)? })
+            let unaddressed = self.preview_sample_release(tlp, &PublishParameters::default(), &hub)?;
+            Ok(TlpReleasePreview { tlp, unaddressed, addressed: self.preview_sample_release(tlp, &named, &hub)? })
         };
         Tlp::ALL.into_iter().map(preview).collect()
     }
 
     /// Does a dry run of a sample event. It uses a file hash, which is never personal data.
-    fn plan_sample_event(
+    fn preview_sample_release(
         &self,
         tlp: Tlp,
         parameters: &PublishParameters,

@@ -10,7 +10,7 @@ use cresset_control::review::types::ReviewDecisionRequest;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
-use cresset_hub::publish::read_with_warnings;
+use cresset_hub::publish::parse_single_object_with_warnings;
 use cresset_hub::review::{self, LocalReviewCase, ReceivedCase};
 use cresset_misp::contributions::{ContributionSummary, RefuseContribution};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
@@ -18,7 +18,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 
 use super::documents::{
-    CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, find_user_name, not_found_error, to_caller,
+    CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, find_user_name, not_found_error, identify_caller,
 };
 use super::pending::PendingPlan;
 use super::plans::PendingPlanReader;
@@ -173,7 +173,7 @@ impl DecisionQueues {
             return Ok(reader.with_red().open(&handle)?);
         }
 
-        match (self.create_handle(item), self.load_content(item)) {
+        match (self.build_unpublished_object(item), self.load_content(item)) {
             (Some(object), Some(whole)) => object.open_if_fully_visible(reader, whole),
             _ => Ok(None),
         }
@@ -192,7 +192,7 @@ impl DecisionQueues {
     ) -> Result<(), ServiceError> {
         self.require_visible(reader, kind, id)?;
 
-        let caller = to_caller(reader);
+        let caller = identify_caller(reader);
         let reason = reason.to_owned();
         match (kind, decision) {
             // Admitting accepts an object that was stopped on arrival. Our own documents are published through a
@@ -291,7 +291,7 @@ impl DecisionQueues {
         source: String,
         reason: String,
     ) -> Result<Option<PendingSummary>, ServiceError> {
-        let Some(object) = self.create_handle(item) else { return Ok(None) };
+        let Some(object) = self.build_unpublished_object(item) else { return Ok(None) };
         let Some(content) = self.documents.summarise_object(reader, &object, || self.load_content(item))? else {
             return Ok(None);
         };
@@ -314,11 +314,11 @@ impl DecisionQueues {
         let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(None) };
 
         // The grant says which parts the reader may see, counting those labelled TLP:RED.
-        let Some(grant) = reader.with_red().decide_uncached(&handle)? else { return Ok(None) };
+        let Some(grant) = reader.with_red().decide_grant_uncached(&handle)? else { return Ok(None) };
 
         // Read the title without TLP:RED access, so that listing an item never causes a logged read.
-        let title = match reader.decide_uncached(&handle)? {
-            Some(title_grant) => reader.describe(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
+        let title = match reader.decide_grant_uncached(&handle)? {
+            Some(title_grant) => reader.describe_and_log_red_read(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
             None => CLOSED_TITLE.to_owned(),
         };
 
@@ -336,7 +336,7 @@ impl DecisionQueues {
     }
 
     /// Identifies the first object of the item's unpublished document. Plans and other hubs' objects are read differently: `None`.
-    fn create_handle(&self, item: &QueueItem) -> Option<UnpublishedObject> {
+    fn build_unpublished_object(&self, item: &QueueItem) -> Option<UnpublishedObject> {
         let (object, author) = match &item.payload {
             QueuePayload::Review(case) => ((case.uuid, case.version), None),
             QueuePayload::Contribution(contribution) => {
@@ -345,7 +345,7 @@ impl DecisionQueues {
             QueuePayload::Hold(held) => (*held.objects.first()?, held.publisher),
             QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
-        Some(self.documents.create_handle((item.kind, item.id), object, item.since, author))
+        Some(self.documents.build_unpublished_object((item.kind, item.id), object, item.since, author))
     }
 
     /// Loads an item's content. Ignores errors, so that one damaged document does not break the list; the health page reports
@@ -356,7 +356,7 @@ impl DecisionQueues {
             QueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.load_document(number).ok()?),
             QueuePayload::Contribution(contribution) => (
                 contribution.media_type.clone(),
-                self.submissions.load_document(&self.documents.accounts, item.id).ok()?.1,
+                self.submissions.load_summary_and_document(&self.documents.accounts, item.id).ok()?.1,
             ),
             QueuePayload::Hold(_) => {
                 let (plan, document) = hold::load_plan_and_document(&self.documents.publisher, number).ok()??;
@@ -370,7 +370,7 @@ impl DecisionQueues {
     fn find_open_questions(&self, id: u64, case: &LocalReviewCase) -> Result<Vec<OpenQuestionKind>, ServiceError> {
         let publisher = &self.documents.publisher;
         let format = publisher.find_format(case.order.media_type.as_deref());
-        let parsed = read_with_warnings(publisher, format, &self.reviews.load_document(QueueNumber(id))?)?;
+        let parsed = parse_single_object_with_warnings(publisher, format, &self.reviews.load_document(QueueNumber(id))?)?;
         let object = &parsed.object;
         let open = [
             (OpenQuestionKind::Label, object.units.markings().any(|marking| marking.tlp_is_default)),

@@ -7,7 +7,7 @@ use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_ui::text::without_options;
+use cresset_ui::text::strip_cli_options;
 
 #[derive(Clone, Debug)]
 pub(crate) enum DocumentSource {
@@ -121,7 +121,7 @@ pub(crate) struct UnitGroupDecision {
 impl UnitGroupDecision {
     /// The description of the deciding rule.
     pub(crate) fn describe_rule(&self) -> String {
-        self.rule.as_ref().map_or_else(|| "no rule permits it".to_owned(), |rule| without_options(&rule.words))
+        self.rule.as_ref().map_or_else(|| "no rule permits it".to_owned(), |rule| strip_cli_options(&rule.words))
     }
 
     /// The deciding rule's id and its clause in the consortium agreement.

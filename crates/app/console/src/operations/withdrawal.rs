@@ -12,7 +12,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{self, Class, WithdrawalRecord, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use super::documents::{find_user_name, reader_user_number, to_caller};
+use super::documents::{find_user_name, derive_reader_user_number, identify_caller};
 
 /// Withdrawals, the newest first.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +52,7 @@ impl WithdrawalRegister {
             now: false,
             dry_run: false,
         };
-        self.recalls.withdraw(to_caller(reader), request).map(drop)
+        self.recalls.withdraw(identify_caller(reader), request).map(drop)
     }
 
     /// Whether this hub published the object's newest version, and the reader may see it.
@@ -60,18 +60,18 @@ impl WithdrawalRegister {
         // `decide_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
         // stricter class.
         Ok(match reader.list_version_handles(object)?.pop() {
-            Some(newest) if newest.origin == self.hub => reader.with_red().decide_uncached(&newest)?.is_some(),
+            Some(newest) if newest.origin == self.hub => reader.with_red().decide_grant_uncached(&newest)?.is_some(),
             _ => false,
         })
     }
 
     /// The objects that would be withdrawn with one, including hidden ones.
-    pub(crate) fn derived_objects(&self, object: &ObjectUuid) -> Result<Vec<ObjectUuid>, ServiceError> {
-        Ok(self.withdrawals.derived_objects(object)?.into_iter().collect())
+    pub(crate) fn list_derived_objects(&self, object: &ObjectUuid) -> Result<Vec<ObjectUuid>, ServiceError> {
+        Ok(self.withdrawals.list_derived_objects(object)?.into_iter().collect())
     }
 
     /// Lists the newest withdrawals that the reader may see: up to `limit` of this hub, and as many of other hubs.
-    pub(crate) fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
+    pub(crate) fn list_visible(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
         Ok(WithdrawalList { own: self.list_own(reader, limit)?, received: self.list_received(reader, limit)? })
     }
 
@@ -119,12 +119,12 @@ impl WithdrawalRegister {
         if !self.was_visible_to(reader, object)? {
             return Ok(None);
         }
-        let cases = self.withdrawals.cases_of(object)?.into_iter().filter(|case| case.origin != self.hub);
+        let cases = self.withdrawals.list_cases_of_object(object)?.into_iter().filter(|case| case.origin != self.hub);
         Ok(self.recalls.merge_cases_by_object(cases)?.pop())
     }
 
     pub(crate) fn is_under_legal_hold(&self, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        Ok(self.withdrawals.legal_hold(object)?.is_some())
+        Ok(self.withdrawals.find_legal_hold(object)?.is_some())
     }
 
     /// Destroys this hub's copy of a withdrawn object that the reader could see.
@@ -145,7 +145,7 @@ impl WithdrawalRegister {
         }
 
         let request = ConfirmDestructionRequest { object: Some(object.hyphenated()), from: None, reason };
-        self.recalls.confirm_destruction(to_caller(reader), request).map(drop)
+        self.recalls.confirm_destruction(identify_caller(reader), request).map(drop)
     }
 
     fn describe_if_visible(
@@ -154,7 +154,7 @@ impl WithdrawalRegister {
         recall: &WithdrawalRecord,
     ) -> Result<Option<OwnWithdrawal>, ServiceError> {
         let by = recall.by.strip_prefix("user ").and_then(|number| number.parse().ok());
-        if by != Some(reader_user_number(reader)) && !self.was_visible_to(reader, &recall.uuid)? {
+        if by != Some(derive_reader_user_number(reader)) && !self.was_visible_to(reader, &recall.uuid)? {
             return Ok(None);
         }
         let own = self.recalls.describe_own_withdrawal(recall)?;
@@ -166,10 +166,10 @@ impl WithdrawalRegister {
     /// TLP:RED clearance.
     fn was_visible_to(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let Some(newest) = reader.list_version_handles(object)?.pop() else { return Ok(false) };
-        if reader.with_red().decide_uncached(&newest)?.is_some() {
+        if reader.with_red().decide_grant_uncached(&newest)?.is_some() {
             return Ok(true);
         }
-        let cases = self.withdrawals.cases_of(object)?;
+        let cases = self.withdrawals.list_cases_of_object(object)?;
         let is_destroyed = cases.iter().any(|case| case.object == Some(newest.object) && case.destroyed.is_some());
         Ok(is_destroyed && reader.principal().client.cleared)
     }

@@ -66,7 +66,7 @@ pub(super) async fn show_item(
 /// Handles a button press on the page of an item that awaits a decision, such as admitting, rejecting or releasing
 /// it. `address` names the queue and the item. If the input is invalid or the action is refused, shows the item
 /// again with the reason.
-pub(super) async fn handle_action(
+pub(super) async fn handle_item_action(
     State(operations): Operations,
     viewer: Viewer,
     address: PendingItemPath,
@@ -87,7 +87,7 @@ pub(super) async fn handle_action(
 
         // Run the action with the viewer's access rights. The extra `Ok` keeps a refusal from becoming an error
         // page, so that it can be shown in the form.
-        let result = viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await?;
+        let result = viewer.read(move |reader| Ok(action.execute(&operations, reader, method, kind, id))).await?;
         match result {
             Ok(result) => return render_action_result(&viewer, result),
             Err(error) => form.add_service_error("", error)?,
@@ -202,7 +202,7 @@ impl PendingItemAction {
     /// Carries out an operator's action on item `id` of the queue `kind`, and says what the browser shows next.
     /// Publishing takes up to three actions: make a plan of which hub gets what, have it approved, and release it.
     /// `method` is how the operator signed in, which is checked where two people must agree.
-    fn run(
+    fn execute(
         self,
         operations: &OperatorServices,
         reader: &Reader<'_>,
@@ -222,13 +222,13 @@ impl PendingItemAction {
             }
             Self::Plan(source, options) => {
                 // Nothing is sent yet: the operator first reads the new plan.
-                let plan_id = releases.create_plan(reader, source, options)?;
+                let plan_id = releases.create_and_store_plan(reader, source, options)?;
                 ActionResult::Redirect(PendingKind::Plan.path(plan_id))
             }
 
             // In both remaining actions, `digest` identifies the exact plan that the operator saw.
             Self::Approve(digest) => {
-                releases.approve(reader, method, id, &digest)?;
+                releases.approve_plan(reader, method, id, &digest)?;
                 ActionResult::Redirect(kind.path(id))
             }
             Self::Release { digest, is_text_read } => {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use cresset_gateway::GatewayContext;
-use cresset_ui::text::country;
+use cresset_ui::text::look_up_country_name;
 
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{HubPlan, PlannedObject, UnitGroupDecision};
@@ -56,7 +56,7 @@ impl PlanMatrix {
 
         // Reasons and recipients come from the whole plan, so that they are the same on every page.
         for hub in objects.iter().flat_map(|object| &object.hubs) {
-            matrix.add_hub(hub);
+            matrix.add_reasons_and_recipient(hub);
         }
         matrix.recipients.sort();
         matrix.recipients.dedup();
@@ -75,14 +75,14 @@ impl PlanMatrix {
     }
 
     /// Adds the new reasons among a hub's decisions, and lists the hub as a recipient if it gets anything.
-    fn add_hub(&mut self, hub: &HubPlan) {
+    fn add_reasons_and_recipient(&mut self, hub: &HubPlan) {
         for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
             if !self.reasons.contains(&reason) {
                 self.reasons.push(reason);
             }
         }
         if count_released_units(hub) > 0 {
-            self.recipients.push(country(&hub.country));
+            self.recipients.push(look_up_country_name(&hub.country));
         }
     }
 

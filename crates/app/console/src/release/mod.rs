@@ -14,7 +14,7 @@ use crate::operations::OperatorServices;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
-        .route("/release", get(start::show_start_page).post(start::plan_upload))
-        .route("/release/{queue}/{id}", get(item::show_item).post(item::handle_action))
+        .route("/release", get(start::show_start_page).post(start::plan_release_of_upload))
+        .route("/release/{queue}/{id}", get(item::show_item).post(item::handle_item_action))
         .with_state(operations.clone())
 }

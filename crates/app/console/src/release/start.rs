@@ -44,7 +44,7 @@ pub(super) async fn show_start_page(State(operations): Operations, viewer: Viewe
 }
 
 /// Makes a release plan from an uploaded or pasted document, and leads to it. On an error, shows the form again.
-pub(super) async fn plan_upload(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
+pub(super) async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
     viewer.require_operator()?;
     let Form { fields: mut form, mut files } = submitted;
     let options = options_form::parse_release_options(&mut form);
@@ -55,7 +55,7 @@ pub(super) async fn plan_upload(state: Operations, viewer: Viewer, submitted: Fo
     {
         let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
         let releases = state.releases.clone();
-        match viewer.read(move |reader| Ok(releases.create_plan(reader, source, options))).await? {
+        match viewer.read(move |reader| Ok(releases.create_and_store_plan(reader, source, options))).await? {
             Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
             Err(error) => form.add_service_error(field, error)?,
         }

@@ -79,7 +79,7 @@ impl OidcProvider {
     }
 
     /// Where the browser goes to sign in.
-    pub(super) async fn authorization_url(&self, attempt: &SessionSecret, callback: &str) -> Result<String, String> {
+    pub(super) async fn build_authorization_url(&self, attempt: &SessionSecret, callback: &str) -> Result<String, String> {
         let mut url = self.get_or_discover_endpoints().await?.authorization.clone();
         let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive_for_label("verifier")));
         url.query_pairs_mut().extend_pairs([
@@ -96,7 +96,7 @@ impl OidcProvider {
     }
 
     /// Exchanges the authorization code for an ID token, and returns the token's subject.
-    pub(super) async fn redeem_code(
+    pub(super) async fn exchange_code_for_subject(
         &self,
         attempt: &SessionSecret,
         callback: &str,
@@ -161,7 +161,7 @@ impl OidcProvider {
     async fn fetch_user_info(&self, access_token: Option<&str>) -> Result<Map<String, Value>, String> {
         let client = self.get_or_discover_endpoints().await?.user_info.as_ref().map_err(String::clone)?;
         let access_token = access_token.ok_or("the token endpoint returned no access token")?;
-        let request = client.get().bearer_auth(access_token).timeout(ANSWER_TIMEOUT);
+        let request = client.build_get_request().bearer_auth(access_token).timeout(ANSWER_TIMEOUT);
         let response = client.send(request, ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
         if !response.status.is_success() {
             return Err(format!("the endpoint returned {}", response.status));
@@ -181,7 +181,7 @@ impl OidcProvider {
             return Err("OpenID discovery failed a moment ago; try again shortly".to_owned());
         }
 
-        let request = self.issuer.request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
+        let request = self.issuer.build_request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
         let response = self.issuer.send(request, ANSWER_BYTES_MAX).await;
         *last_attempt = Some(Instant::now());
 

@@ -62,7 +62,7 @@ async fn show_sign_in_methods(
     query: FormFields,
 ) -> PageResult {
     let certificate = state.find_certificate_holder(&extensions).map(|account| account.name.clone());
-    render(&SignInPage { next: sanitise_return_path(query.text("next")), certificate, ..state.default_page() })
+    render(&SignInPage { next: sanitise_return_path(query.text("next")), certificate, ..state.build_sign_in_page() })
 }
 
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
@@ -73,7 +73,7 @@ async fn show_link_confirmation(State(state): State<Arc<SignInState>>, query: Fo
         .await??
     {
         Some((account, _)) => {
-            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.default_page() })
+            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.build_sign_in_page() })
         }
         None => state.render_refusal(USED_LINK),
     }
@@ -106,8 +106,8 @@ async fn redirect_to_provider(State(state): State<Arc<SignInState>>, query: Form
     let provider = state.provider.as_ref().ok_or_else(PageError::not_found)?;
     let attempt = SessionSecret::generate()?;
     let next = BASE64URL_NOPAD.encode(sanitise_return_path(query.text("next")).as_bytes());
-    let cookie = state.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
-    match provider.authorization_url(&attempt, &state.callback_url()).await {
+    let cookie = state.site.build_set_cookie_header("signin", &format!("{}.{next}", attempt.reveal()));
+    match provider.build_authorization_url(&attempt, &state.callback_url()).await {
         Ok(url) => Ok(([cookie], Redirect::to(&url)).into_response()),
         Err(reason) => state.report_provider_failure(&reason),
     }
@@ -136,7 +136,7 @@ async fn handle_provider_callback(
     let Some(code) = query.optional_text("code") else {
         return state.render_refusal("The identity provider did not sign you in.");
     };
-    let subject = match provider.redeem_code(&attempt, &state.callback_url(), &code).await {
+    let subject = match provider.exchange_code_for_subject(&attempt, &state.callback_url(), &code).await {
         Ok(subject) => subject,
         Err(reason) => return state.report_provider_failure(&reason),
     };
@@ -154,7 +154,7 @@ async fn handle_provider_callback(
 }
 
 impl SignInState {
-    fn default_page<'a>(&self) -> SignInPage<'a> {
+    fn build_sign_in_page<'a>(&self) -> SignInPage<'a> {
         let hub = self.site.context.hub.name();
         let assets_version = self.site.layout.assets_version.clone();
         SignInPage { assets_version, hub, has_provider: self.provider.is_some(), next: "/", ..SignInPage::default() }
@@ -190,18 +190,18 @@ impl SignInState {
             cresset_tasks::spawn_blocking(move || site.sessions.issue_secret(SecretPurpose::Session, &id, method))
                 .await??;
         tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
-        let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];
+        let cookies = [self.site.build_set_cookie_header("session", &session.reveal()), self.site.build_set_cookie_header("signin", "")];
         Ok((AppendHeaders(cookies), Redirect::to(sanitise_return_path(next))).into_response())
     }
 
     fn render_refusal(&self, problem: &str) -> PageResult {
-        render_with_status(StatusCode::FORBIDDEN, &SignInPage { problem: Some(problem), ..self.default_page() })
+        render_with_status(StatusCode::FORBIDDEN, &SignInPage { problem: Some(problem), ..self.build_sign_in_page() })
     }
 
     fn report_provider_failure(&self, reason: &str) -> PageResult {
         tracing::warn!(reason, "single sign-on with the identity provider failed");
         let problem = "Single sign-on failed. The hub's operator can find the reason in its log.";
-        render_with_status(StatusCode::BAD_GATEWAY, &SignInPage { problem: Some(problem), ..self.default_page() })
+        render_with_status(StatusCode::BAD_GATEWAY, &SignInPage { problem: Some(problem), ..self.build_sign_in_page() })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{Console, ConsoleConfig, fixture};
 fn console(hub: &TestGateway) -> (Console, Router) {
     let config = ConsoleConfig { listen: Some(([127, 0, 0, 1], 1).into()), ..ConsoleConfig::default() };
     let console = Console::new(&hub.context, &config, fixture::services(&hub.context)).unwrap();
-    let router = console.router();
+    let router = console.build_router();
     (console, router)
 }
 
@@ -60,7 +60,7 @@ async fn a_session_ends_at_sign_out_and_with_its_account() {
     assert_eq!(leaving.get("/alerts").await.status, StatusCode::SEE_OTHER);
     assert_eq!(staying.get("/alerts").await.status, StatusCode::OK);
     for disabled in [Some(UnixSeconds(1)), None] {
-        hub.context.accounts.change(&id, |account| account.disabled = disabled).unwrap();
+        hub.context.accounts.update_account(&id, |account| account.disabled = disabled).unwrap();
         assert_eq!(staying.get("/alerts").await.status, StatusCode::SEE_OTHER);
     }
 }

@@ -9,7 +9,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{ActivityTracker, HISTORY_DAYS};
 use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, list_open_warnings};
-use cresset_ui::text::{self, format_title, source};
+use cresset_ui::text::{self, humanise_format_name, format_source_country};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::visits;
@@ -70,7 +70,7 @@ struct RecentChangesPage {
     objects: Option<(PagedObjectList, PagedObjectList)>,
 }
 
-pub(super) fn selection_url(selection: &ActivitySelection) -> String {
+pub(super) fn build_selection_url(selection: &ActivitySelection) -> String {
     format!("{OBJECTS_PATH}?{}", selection.to_query_string())
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn show_objects(
     let conditions = [vec![selection.describe_period()], selection.describe_filters()].concat().join(" · ");
     let page = viewer
         .new_page(navigation::SITUATION, if selection.is_withdrawn { "Withdrawn objects" } else { "Objects shared" });
-    let prefix = format!("{}&page=", selection_url(&selection));
+    let prefix = format!("{}&page=", build_selection_url(&selection));
     let objects = load_object_pages(&activity, &viewer, [(selection, prefix, number)]).await?.pop();
     render(&ObjectsPage { page, conditions, objects })
 }
@@ -99,7 +99,7 @@ pub(super) async fn show_objects(
 /// Shows the open early warnings, without exercises.
 pub(super) async fn show_warnings(State((alerts, _)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
     let mut entries = viewer.read(move |reader| Ok(list_open_warnings(&alerts, reader)?)).await?;
-    let (title, condition) = filter_warnings(&mut entries, &query)?;
+    let (title, condition) = apply_and_describe_filter(&mut entries, &query)?;
 
     entries.retain(|entry| !entry.exercise);
     let warnings = PagedAlertList::select_page(
@@ -111,12 +111,12 @@ pub(super) async fn show_warnings(State((alerts, _)): SituationState, viewer: Vi
 }
 
 /// Keeps the warnings that the query selects. Returns the page's title, and the filter as a query string prefix.
-fn filter_warnings(entries: &mut Vec<AlertEntry>, query: &FormFields) -> Result<(String, String), PageError> {
+fn apply_and_describe_filter(entries: &mut Vec<AlertEntry>, query: &FormFields) -> Result<(String, String), PageError> {
     let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
     Ok(match query.optional_text("country") {
         Some(code) if is_code(&code) => {
             entries.retain(|entry| affected_countries(entry).contains(&code));
-            (format!("Open warnings for {}", text::country(&code)), format!("country={code}&"))
+            (format!("Open warnings for {}", text::look_up_country_name(&code)), format!("country={code}&"))
         }
         Some(_) => return Err(PageError::bad_request("A country is two capital letters, such as EE.")),
         None if query.has("state", "unacknowledged") => {
@@ -136,7 +136,7 @@ pub(super) async fn show_recent_changes(
     query: FormFields,
 ) -> PageResult {
     let is_day = query.has("hours", 24);
-    let last_visit = record_visit(&viewer).await?;
+    let last_visit = record_visit_and_get_previous(&viewer).await?;
     let page =
         viewer.new_page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
 
@@ -188,7 +188,7 @@ async fn load_recent_objects(
     since: u64,
 ) -> Result<Option<(PagedObjectList, PagedObjectList)>, PageError> {
     // Each list has its own query parameter for paging.
-    let arrived = ActivitySelection::default().arrived_during(since..u64::MAX);
+    let arrived = ActivitySelection::default().with_arrival_span(since..u64::MAX);
     let selections = [(arrived.select_withdrawn(), "withdrawn"), (arrived, "page")];
     let selections =
         selections.map(|(selection, name)| (selection, format!("{base_url}{name}="), parse_page_number(query, name)));
@@ -200,10 +200,10 @@ async fn load_recent_objects(
 }
 
 /// Records this visit, and returns when the viewer's previous visit ended.
-pub(super) async fn record_visit(viewer: &Viewer) -> Result<Option<u64>, PageError> {
+pub(super) async fn record_visit_and_get_previous(viewer: &Viewer) -> Result<Option<u64>, PageError> {
     let context = viewer.context().clone();
     let account = viewer.account.id;
-    viewer.run_blocking_for_page(move || Ok(visits::record_request(&context, &account)?)).await
+    viewer.run_blocking_for_page(move || Ok(visits::record_visit_and_get_previous(&context, &account)?)).await
 }
 
 /// Returns one page per selection, or nothing while the statistics are first being computed.
@@ -212,7 +212,7 @@ async fn load_object_pages<const N: usize>(
     viewer: &Viewer,
     wanted: [(ActivitySelection, String, usize); N],
 ) -> Result<Vec<PagedObjectList>, PageError> {
-    let Some(counted) = activity.detailed_snapshot(viewer.account.principal()).await? else { return Ok(Vec::new()) };
+    let Some(counted) = activity.refresh_detailed_snapshot(viewer.account.principal()).await? else { return Ok(Vec::new()) };
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let mut lists = Vec::new();
@@ -264,12 +264,12 @@ impl ShowListed for ListedObject {
 
     fn format_summary(&self) -> String {
         let parts = [
-            text::format_origin_via_hub(self.imported_from.as_deref(), source(self.country.as_deref())),
-            format_title(&self.format),
+            text::format_origin_via_hub(self.imported_from.as_deref(), format_source_country(self.country.as_deref())),
+            humanise_format_name(&self.format),
         ];
         let is_older = self.withdrawal.is_none() && self.reported / SECONDS_PER_DAY < self.time / SECONDS_PER_DAY;
         let reported =
             is_older.then(|| format!("Reported {}", text::format_day_number(self.reported / SECONDS_PER_DAY)));
-        parts.into_iter().chain(reported).chain(self.withdrawal.iter().map(text::label)).collect::<Vec<_>>().join(" · ")
+        parts.into_iter().chain(reported).chain(self.withdrawal.iter().map(text::humanise_identifier)).collect::<Vec<_>>().join(" · ")
     }
 }

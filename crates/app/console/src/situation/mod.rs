@@ -20,7 +20,7 @@ use cresset_report::activity::ActivityTracker;
 use cresset_report::{OBJECTS_PATH, list_open_warnings};
 use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
-use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected_countries, record_visit, selection_url};
+use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected_countries, record_visit_and_get_previous, build_selection_url};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
 use crate::{attachments, navigation};
@@ -70,7 +70,7 @@ async fn show_situation(
 
     let reading = viewer.read(move |reader| OpenAlerts::load(&alerts, &files, reader));
     let (open, counts, visit) =
-        tokio::join!(reading, activity.daily_snapshot(viewer.account.principal()), record_visit(&viewer));
+        tokio::join!(reading, activity.refresh_daily_snapshot(viewer.account.principal()), record_visit_and_get_previous(&viewer));
     let OpenAlerts { warnings, attached, red_count } = open?;
     visit?;
     let trends = counts?.map(|counts| Trends::compute(&counts.days, hub, page.now, days));
@@ -128,7 +128,7 @@ fn draw_situation_map(warnings: &[AlertEntry], attached: &BTreeSet<String>, tren
 
     // In reverse, so that the most severe report is drawn on top.
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
-        if present::draw_sensor(&mut map, entry) && attached.contains(&entry.id) {
+        if present::draw_sensor_geometry(&mut map, entry) && attached.contains(&entry.id) {
             map.link_last_point(
                 format!("Attachments about {}", entry.title()),
                 format!("/attachments?about={}", entry.id),
@@ -142,8 +142,8 @@ fn draw_situation_map(warnings: &[AlertEntry], attached: &BTreeSet<String>, tren
 fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
     let highest = trends.by_country.values().map(|(objects, _)| *objects).max().unwrap_or(0);
     for (code, (objects, selection)) in &trends.by_country {
-        map.link_country(code, selection_url(selection));
-        let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
+        map.link_country(code, build_selection_url(selection));
+        let title = format!("{}: {} shared", text::look_up_country_name(code), text::format_count_with_noun(objects, "object"));
         map.shade_country(code, CountryShade::from_value(*objects, highest), title);
     }
 
@@ -151,7 +151,7 @@ fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
         let above = highest * u64::from(level - 1) / 4;
         let up_to = highest * u64::from(level) / 4;
         if up_to > above {
-            let limit = if level == 4 { text::counted(up_to, "object") } else { text::number(up_to) };
+            let limit = if level == 4 { text::format_count_with_noun(up_to, "object") } else { text::format_number(up_to) };
             map.add_legend_entry(CountryShade::Level(level), format!("≤ {limit}"));
         }
     }
@@ -169,7 +169,7 @@ fn add_warning_badges(map: &mut EuropeMap, warnings: &[AlertEntry]) {
     }
 
     for (code, (count, tone)) in badges {
-        let title = format!("{}: {}", text::country(code), text::counted(count, "open warning"));
+        let title = format!("{}: {}", text::look_up_country_name(code), text::format_count_with_noun(count, "open warning"));
         map.add_badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
     }
 }

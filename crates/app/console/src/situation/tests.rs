@@ -23,10 +23,10 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, tags: &[&str]) {
 async fn sign_in(hub: &TestGateway, id: &AccountId) -> Browser {
     let services = fixture::services(&hub.context);
     let principal = hub.context.accounts.snapshot().get(id).unwrap().principal();
-    while services.reports.activity.daily_snapshot(principal.clone()).await.unwrap().is_none() {}
+    while services.reports.activity.refresh_daily_snapshot(principal.clone()).await.unwrap().is_none() {}
     services.reports.activity.await_detailed_snapshot(principal, Duration::from_secs(600)).await.unwrap().unwrap();
     let console = Console::new(&hub.context, &ConsoleConfig::default(), services).unwrap();
-    Browser::signed_in(console.router(), &hub.context, id)
+    Browser::signed_in(console.build_router(), &hub.context, id)
 }
 
 /// The address of the link with this text.

@@ -8,10 +8,10 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{DailyCount, HubCountries};
 use cresset_report::{ActivitySelection, Burst, Bursts, LinkedCount};
-use cresset_ui::text::{self, format_title, sector_name, source};
+use cresset_ui::text::{self, humanise_format_name, humanise_sector_name, format_source_country};
 use cresset_ui::{BarChartTable, ColumnChart, Sparkline};
 
-use super::lists::selection_url;
+use super::lists::build_selection_url;
 
 /// Maximum number of rows in a ranking. The last row sums up the remainder.
 const ROWS_MAX: usize = 7;
@@ -64,7 +64,7 @@ impl Trends {
 
         // Figures link to the objects that they count. `all` is the filter from which those links start.
         let all =
-            ActivitySelection::default().reported_during(first * SECONDS_PER_DAY..(first + days) * SECONDS_PER_DAY);
+            ActivitySelection::default().with_reported_span(first * SECONDS_PER_DAY..(first + days) * SECONDS_PER_DAY);
         let period = TrendPeriod { counts: &counts, first, days, all: &all };
 
         // A burst is a week with unusually many objects. Only the latest week is of interest here.
@@ -81,7 +81,7 @@ impl Trends {
             marking: period.find_strictest_tlp(history, &bursts),
             objects: period.compute_total(|count| count.objects, &all),
             indicators: period.compute_total(|count| count.indicators, &all.with_indicators()),
-            by_day: period.build_format_chart(),
+            by_day: period.build_daily_chart_by_format(),
             by_country: period.count_by_country(&hubs),
             hubs: period.rank_hubs(&hubs),
             sectors: period.rank_sectors(),
@@ -102,7 +102,7 @@ impl PeriodTotal {
     pub(super) fn format_change(&self, days: impl text::TemplateInteger) -> String {
         match self.before {
             0 => format!("None in the {} days before", days.whole()),
-            before => format!("{} on the {} days before", text::change(self.now, before), days.whole()),
+            before => format!("{} on the {} days before", text::format_percent_change(self.now, before), days.whole()),
         }
     }
 }
@@ -131,12 +131,12 @@ impl TrendPeriod<'_> {
 
     /// Ranks the hubs by their number of objects.
     fn rank_hubs(&self, hubs: &HubCountries) -> BarChartTable {
-        self.build_ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| self.all.with_countries(codes))
+        self.build_ranking("Hub", |count| [hubs.get(count.hub)], format_source_country, |codes| self.all.with_countries(codes))
     }
 
     /// Ranks the sectors by their number of objects.
     fn rank_sectors(&self) -> BarChartTable {
-        self.build_ranking("Sector", |count| count.sectors.iter(), sector_name, |names| self.all.with_sectors(names))
+        self.build_ranking("Sector", |count| count.sectors.iter(), humanise_sector_name, |names| self.all.with_sectors(names))
     }
 
     fn sum_by_day(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
@@ -153,7 +153,7 @@ impl TrendPeriod<'_> {
         let daily = self.sum_by_day(value);
         let before = self.counts.iter().filter(|count| count.day < self.first);
         let before = before.map(|count| value(count)).sum();
-        PeriodTotal { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: selection_url(selection) }
+        PeriodTotal { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: build_selection_url(selection) }
     }
 
     /// Counts objects per key, in descending order. Omits keys without objects in the current period.
@@ -189,17 +189,17 @@ impl TrendPeriod<'_> {
         by_country
     }
 
-    fn build_format_chart(&self) -> ColumnChart {
+    fn build_daily_chart_by_format(&self) -> ColumnChart {
         let mut named: Vec<&str> =
             self.count_by_key(|count| [count.format]).into_iter().map(|(name, _)| name).collect();
         let rest = named.split_off(if named.len() > SERIES_MAX { SERIES_MAX - 1 } else { named.len() });
 
         let days = self.first..self.first + self.days;
-        let labels = days.clone().map(|day| text::formatted(day * SECONDS_PER_DAY, "%-d %b"));
+        let labels = days.clone().map(|day| text::format_timestamp(day * SECONDS_PER_DAY, "%-d %b"));
         let links = days
-            .map(|day| selection_url(&self.all.reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)));
+            .map(|day| build_selection_url(&self.all.with_reported_span(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)));
 
-        let series = named.into_iter().map(|name| (format_title(name), vec![name]));
+        let series = named.into_iter().map(|name| (humanise_format_name(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));
         let chart = ColumnChart::new("Objects shared each day, by format", labels).with_links(links);
         series.fold(chart, |chart, (title, names)| {
@@ -221,14 +221,14 @@ impl TrendPeriod<'_> {
 
         let rest = split_off_overflow(&mut rows);
         for (key, sums) in rows {
-            bars.add_linked_row(name(key), sums.current, Some(sums.previous), selection_url(&select(vec![key])));
+            bars.add_linked_row(name(key), sums.current, Some(sums.previous), build_selection_url(&select(vec![key])));
         }
 
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
         let has_other_key = |count: &DailyCount| keys(count).into_iter().any(|key| rest.contains(&key));
         if let Some(sums) = self.count_matching(has_other_key) {
             let label = format!("{} others", rest.len());
-            bars.add_linked_row(label, sums.current, Some(sums.previous), selection_url(&select(rest)));
+            bars.add_linked_row(label, sums.current, Some(sums.previous), build_selection_url(&select(rest)));
         }
         bars
     }

@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_ui::{FormFields, PageError};
 use serde_json::Value;
 
-use super::event::{EventHeader, tag_names};
+use super::event::{EventHeader, list_tag_names};
 use crate::cases::is_correctable;
 
 pub(super) struct StoredEvent {
@@ -51,7 +51,7 @@ impl StoredEvent {
 
     /// Fills the editor's form. The hubs of a case are shown as choices instead of as a tag.
     pub(super) fn prefill_form(&self, form: FormFields) -> FormFields {
-        let mut tags = tag_names(&self.event);
+        let mut tags = list_tag_names(&self.event);
         tags.retain(|tag| !(self.is_case && tag.starts_with(HUBS_TAG_PREFIX)));
         let hubs = self.query.to.iter().flat_map(|list| list.split_terminator(','));
         let form =
@@ -60,7 +60,7 @@ impl StoredEvent {
     }
 
     /// Addresses a case to the form's hubs, and returns the tag that keeps it among them.
-    pub(super) fn address_case_and_build_tag(&mut self, hub: &HubInfo, form: &mut FormFields) -> String {
+    pub(super) fn set_recipients_and_build_tag(&mut self, hub: &HubInfo, form: &mut FormFields) -> String {
         let domains = form.get_all("to");
         if domains.is_empty() {
             form.add_error("to", "Name at least one other hub.");

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use cresset_alerts::cases::{PublishDraft, is_case};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_ui::text::formatted;
+use cresset_ui::text::format_timestamp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 use serde_json::{Map, Value, json};
 
@@ -34,7 +34,7 @@ struct EditorPage {
 
 pub(super) async fn show_empty_editor(viewer: Viewer) -> PageResult {
     viewer.require_operator()?;
-    let today = formatted(viewer.context().hub.now().0, "%Y-%m-%d");
+    let today = format_timestamp(viewer.context().hub.now().0, "%Y-%m-%d");
     render_editor(&viewer, FormFields::default().with_value("date", today), Vec::new(), None)
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn handle_editor_form(State(operations): Operations, viewer: Vi
 
     // The server keeps no draft, so rebuild it from the form, the event being corrected and any pasted text.
     let stored = load_event_to_correct(&viewer, &form).await?;
-    let (mut form, rows) = merge_stored_event(form, stored.as_ref());
+    let (mut form, rows) = prefill_from_stored_event(form, stored.as_ref());
     let pasted = read_pasted_text(&viewer, &mut form).await?;
 
     // The person must first see the values that were found in pasted text. The form's `digest` identifies what they
@@ -71,7 +71,7 @@ pub(super) async fn handle_editor_form(State(operations): Operations, viewer: Vi
 }
 
 /// Returns the form and the editor's rows for the event that is being corrected. A new event has no rows.
-fn merge_stored_event(mut form: FormFields, stored: Option<&StoredEvent>) -> (FormFields, Vec<AttributeRow>) {
+fn prefill_from_stored_event(mut form: FormFields, stored: Option<&StoredEvent>) -> (FormFields, Vec<AttributeRow>) {
     let Some(stored) = stored else { return (form, Vec::new()) };
 
     // The form has no version yet when a correction starts.
@@ -109,7 +109,7 @@ fn draft_event(
     if let Some(case) = &mut stored
         && case.is_case
     {
-        header.tags.push(case.address_case_and_build_tag(&viewer.context().hub, form));
+        header.tags.push(case.set_recipients_and_build_tag(&viewer.context().hub, form));
     }
 
     validate_edits(form, stored.as_ref(), rows, pasted);
@@ -160,7 +160,7 @@ fn draft_first_version(mut header: EventHeader, to: &[String], pasted: Option<&P
     header.tags.extend(pasted.iter().flat_map(|pasted| pasted.tags.clone()));
     header.apply_to_event(&mut event, now);
     append_to_list(&mut event, "Attribute", pasted.into_iter().flat_map(PastedText::to_attributes));
-    encode_draft(event, PublishQuery { to: Some(to.join(",")), ..PublishQuery::default() })
+    mark_published_and_encode(event, PublishQuery { to: Some(to.join(",")), ..PublishQuery::default() })
 }
 
 /// Drafts the next version of a stored MISP event from the editor's fields, and appends the values of a pasted
@@ -181,15 +181,15 @@ fn draft_correction(
 
     // The labels of the text go on its values, not on the event, so that what was shared before stays shared.
     if let Some(pasted) = pasted {
-        let labelled = pasted.to_attributes().map(|attribute| prepare_added_attribute(attribute, &pasted.tags));
+        let labelled = pasted.to_attributes().map(|attribute| assign_uuid_and_tags(attribute, &pasted.tags));
         append_to_list(&mut event, "Attribute", labelled);
     }
 
-    encode_draft(event, stored.query)
+    mark_published_and_encode(event, stored.query)
 }
 
 /// Gives a pasted attribute a random UUID and these tags.
-fn prepare_added_attribute(mut attribute: Value, tags: &[String]) -> Value {
+fn assign_uuid_and_tags(mut attribute: Value, tags: &[String]) -> Value {
     if let Some(fields) = attribute.as_object_mut() {
         // A UUID that is derived from the value could be that of an attribute which the event has already.
         fields.insert("uuid".into(), uuid::Uuid::new_v4().to_string().into());
@@ -198,7 +198,7 @@ fn prepare_added_attribute(mut attribute: Value, tags: &[String]) -> Value {
     attribute
 }
 
-fn encode_draft(mut event: Map<String, Value>, query: PublishQuery) -> PublishDraft {
+fn mark_published_and_encode(mut event: Map<String, Value>, query: PublishQuery) -> PublishDraft {
     event.insert("published".into(), true.into());
     PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
 }

@@ -56,12 +56,12 @@ impl EventHeader {
         }
 
         // A form without a label is invalid, so the strictest one is only a placeholder.
-        Self { title, date, tlp: tlp.unwrap_or(Tlp::Red), progress: read_progress(form).to_owned(), description, tags }
+        Self { title, date, tlp: tlp.unwrap_or(Tlp::Red), progress: read_analysis_level(form).to_owned(), description, tags }
     }
 
     /// Fills the form with a stored event, which is marked `tlp`, and those of its tags that can be edited.
     pub(super) fn prefill_form(form: FormFields, event: &Value, mut tags: Vec<String>, tlp: Tlp) -> FormFields {
-        let description = iter_undeleted(event, "EventReport").find(|report| is_description(report));
+        let description = iter_undeleted(event, "EventReport").find(|report| is_description_report(report));
         tags.retain(|name| parse_tlp_tag(name).is_none());
         form.with_value("title", read_string(event, "info"))
             .with_value("date", read_string(event, "date"))
@@ -105,7 +105,7 @@ impl EventHeader {
     /// Adds, changes or removes the report that holds the event's description.
     fn write_description(&self, event: &mut Map<String, Value>, now: u64) {
         let mut reports = take_list(event, "EventReport");
-        match reports.iter().position(is_description) {
+        match reports.iter().position(is_description_report) {
             Some(at) if self.description.is_empty() => drop(reports.remove(at)),
             Some(at) => {
                 if let Some(report) = reports.get_mut(at) {
@@ -142,7 +142,7 @@ fn check_length(form: &mut FormFields, name: &'static str, text: &str, max: usiz
 }
 
 /// Reads MISP's analysis level from the form. The default is "Initial".
-fn read_progress(form: &FormFields) -> &'static str {
+fn read_analysis_level(form: &FormFields) -> &'static str {
     match PROGRESS.iter().find(|(level, _)| form.has("progress", level)) {
         Some((level, _)) => level,
         None => "0",
@@ -269,7 +269,7 @@ pub(super) fn is_flag_true(element: &Value, key: &str) -> bool {
     is_true(element.get(key))
 }
 
-pub(super) fn tag_names(element: &Value) -> Vec<String> {
+pub(super) fn list_tag_names(element: &Value) -> Vec<String> {
     iter_undeleted(element, "Tag").map(|tag| tag_name(tag).to_owned()).collect()
 }
 
@@ -303,7 +303,7 @@ fn parse_tlp_tag(tag: &str) -> Option<Tlp> {
     Tlp::ALL.into_iter().find(|tlp| format_tlp_tag(*tlp) == tag)
 }
 
-fn is_description(report: &Value) -> bool {
+fn is_description_report(report: &Value) -> bool {
     read_string(report, "name") == DESCRIPTION_REPORT && !is_flag_true(report, "deleted")
 }
 
@@ -340,7 +340,7 @@ mod tests {
 
     fn edited(change: impl FnOnce(FormFields) -> FormFields) -> Value {
         let mut event = stored();
-        let mut form = EventHeader::prefill_form(change(FormFields::default()), &event, tag_names(&event), Tlp::Clear);
+        let mut form = EventHeader::prefill_form(change(FormFields::default()), &event, list_tag_names(&event), Tlp::Clear);
         let rows = AttributeRow::list_from_event(&event, &form);
         let fields = event.as_object_mut().unwrap();
         EventHeader::from_form(&mut form).apply_to_event(fields, 100);
@@ -359,12 +359,12 @@ mod tests {
             json!({ "uuid": "a", "type": "domain", "value": "lure.example", "to_ids": false, "timestamp": "901" });
         assert_eq!(event["Attribute"], json!([corrected, stored()["Attribute"][1]]));
         assert_eq!(event["Object"], json!([{ "timestamp": "100", "Attribute": [] }]));
-        assert_eq!(tag_names(&event), ["tlp:clear", "phishing", "misp-galaxy:threat-actor=\"Grey Heron\""]);
+        assert_eq!(list_tag_names(&event), ["tlp:clear", "phishing", "misp-galaxy:threat-actor=\"Grey Heron\""]);
         assert_eq!((&event["Tag"][1], &event["threat_level_id"]), (&stored()["Tag"][1], &json!("2")));
     }
 
     #[test]
     fn the_strictest_label_is_kept() {
-        assert_eq!(tag_names(&edited(|form| form.with_value("tags", "TLP:AMBER\ntlp:green"))), ["tlp:amber"]);
+        assert_eq!(list_tag_names(&edited(|form| form.with_value("tags", "TLP:AMBER\ntlp:green"))), ["tlp:amber"]);
     }
 }

@@ -20,8 +20,8 @@ pub(crate) fn routes(alerts: Arc<AlertService>, operations: &OperatorServices) -
         .route("/write", get(editor::show_empty_editor).post(editor::handle_editor_form))
         .with_state(operations.clone());
     Router::new()
-        .route("/cases/new", get(notes::show_case_form).post(notes::submit_case))
-        .route("/notes/new", get(notes::show_note_form).post(notes::submit_note))
+        .route("/cases/new", get(notes::show_case_form).post(notes::handle_case_form))
+        .route("/notes/new", get(notes::show_note_form).post(notes::handle_note_form))
         .with_state((alerts, operations.clone()))
         .merge(editor)
 }

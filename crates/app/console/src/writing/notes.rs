@@ -14,7 +14,7 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_w
 
 use super::plan::plan_draft_and_redirect;
 use crate::alerts::forms::{self, SelectOptions, add_form_error, read_text_area};
-use crate::alerts::present::resolve_reference;
+use crate::alerts::present::find_object_path_and_title;
 use crate::navigation;
 use crate::operations::OperatorServices;
 
@@ -51,8 +51,8 @@ struct NoteTargets {
 impl NoteTargets {
     /// Looks up the note's subject `about`, and the `object` to add. Either may be empty, but not both.
     fn resolve(alerts: &AlertService, reader: &Reader<'_>, about: &str, object: &str) -> Result<Self, PageError> {
-        let subject = resolve_reference(reader, about)?;
-        let added = resolve_reference(reader, object)?;
+        let subject = find_object_path_and_title(reader, about)?;
+        let added = find_object_path_and_title(reader, object)?;
         let cases = match (&subject, &added) {
             (Some(_), _) => Vec::new(),
             // Only the object is known, so the person chooses one of the open cases.
@@ -68,7 +68,7 @@ pub(super) async fn show_case_form(viewer: Viewer) -> PageResult {
     render_case_form(&viewer, FormFields::default())
 }
 
-pub(super) async fn submit_case(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_case_form(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut fields = form.fields;
     let case = CaseForm {
@@ -93,7 +93,7 @@ pub(super) async fn show_note_form(State((alerts, _)): Services, viewer: Viewer,
     render_note_form(alerts, &viewer, form).await
 }
 
-pub(super) async fn submit_note(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_note_form(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut fields = form.fields;
     if fields.has("action", "change") {

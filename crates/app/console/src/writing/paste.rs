@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, read_string, tag_names};
+use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, read_string, list_tag_names};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -50,7 +50,7 @@ impl PastedText {
         let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
 
         let (ImportedText { event, notes, layout }, doubtful) =
-            ImportedText::import_with_sentences(viewer, &text).await?;
+            ImportedText::import_with_inline_indicators(viewer, &text).await?;
         if iter_undeleted(&event, "Attribute").count() > ROWS_MAX {
             return Err(too_large_error(&format!("{ROWS_MAX} values")));
         }
@@ -62,7 +62,7 @@ impl PastedText {
         if form.has("digest", &digest) {
             apply_checkbox_selection(form, &mut values);
         }
-        Ok(Some(Self { values, tags: tag_names(&event), digest, layout, notes }))
+        Ok(Some(Self { values, tags: list_tag_names(&event), digest, layout, notes }))
     }
 
     /// The attributes for the event. A victim that is not picked stays in it for this hub alone: policy can withhold its name from
@@ -114,7 +114,7 @@ impl FoundValue {
     }
 
     pub(super) fn tags(&self) -> Vec<String> {
-        tag_names(&self.attribute)
+        list_tag_names(&self.attribute)
     }
 
     pub(super) fn is_victim(&self) -> bool {
@@ -124,10 +124,10 @@ impl FoundValue {
 
 impl ImportedText {
     /// Imports a text, including values within sentences. Also returns the values that may not be indicators.
-    async fn import_with_sentences(viewer: &Viewer, text: &str) -> Result<(Self, BTreeSet<String>), ServiceError> {
+    async fn import_with_inline_indicators(viewer: &Viewer, text: &str) -> Result<(Self, BTreeSet<String>), ServiceError> {
         // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
         let first_import = Self::import(viewer, text.to_owned()).await;
-        let (extended, doubtful) = extract_sentence_values(text, first_import.as_ref().ok());
+        let (extended, doubtful) = copy_inline_indicators_to_lines(text, first_import.as_ref().ok());
         let imported = match extended {
             Some(extended) => Self::import(viewer, extended).await?,
             None if indicators(text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
@@ -163,7 +163,7 @@ impl ImportedText {
 /// The importer leaves the values in sentences alone, because nobody checks a list. Here a person does, so each is repeated on a line
 /// below its sentence, where the same labels and headings apply. Returns that text, unless there is no such value, and the values that
 /// are neither defanged nor a hash: a sentence names harmless hosts too.
-fn extract_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<String>, BTreeSet<String>) {
+fn copy_inline_indicators_to_lines(text: &str, listed: Option<&ImportedText>) -> (Option<String>, BTreeSet<String>) {
     if listed.is_some_and(ImportedText::is_table) {
         return (None, BTreeSet::new());
     }

@@ -20,6 +20,6 @@ pub(super) fn plan_draft_and_redirect(
     let options =
         ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
     let source = DocumentSource::Written { document, query: Box::new(query), layout };
-    let id = operations.releases.create_plan(reader, source, options)?;
+    let id = operations.releases.create_and_store_plan(reader, source, options)?;
     Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response())
 }

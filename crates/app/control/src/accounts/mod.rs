@@ -38,9 +38,9 @@ pub struct ExportQuery {
     search: Option<String>,
 }
 
-pub(crate) fn routes(admin: Arc<AccountAdmin>) -> Router {
+pub(crate) fn build_router(admin: Arc<AccountAdmin>) -> Router {
     Router::new()
-        .route("/v1/accounts", get(handle_list).post(handle_change))
+        .route("/v1/accounts", get(handle_list).post(handle_change_account))
         .route("/v1/accounts/assets", get(handle_get_assets).post(handle_change_assets))
         .route("/v1/accounts/import", post(handle_import))
         .route("/v1/accounts/export", get(handle_export))
@@ -51,7 +51,7 @@ async fn handle_list(State(admin): AccountAdminState, Params(query): Params<Acco
     Ok(Json(run_blocking(move || Ok(admin.list_matching_accounts(&query))).await?))
 }
 
-async fn handle_change(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
+async fn handle_change_account(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(run_blocking(move || Ok(admin.apply_and_log_account_change(caller.require_uid()?, request)?)).await?))
 }
@@ -60,7 +60,7 @@ async fn handle_get_assets(
     State(admin): AccountAdminState,
     Params(query): Params<AssetsQuery>,
 ) -> ApiResult<OrganisationAssets> {
-    Ok(Json(admin.organisation_assets(&query.account)?))
+    Ok(Json(admin.describe_organisation_assets(&query.account)?))
 }
 
 async fn handle_change_assets(

@@ -66,7 +66,7 @@ pub struct BenignEntryArguments {
     expires: Option<u64>,
 }
 
-pub fn run(client: &ControlClient, command: &BenignCommand, output: Output) -> CommandResult {
+pub fn run_benign_command(client: &ControlClient, command: &BenignCommand, output: Output) -> CommandResult {
     let (order, values, reason, expires_in_s) = match command {
         BenignCommand::Add { values, terms } => (BenignChange::Add, values, &terms.reason, terms.expires),
         BenignCommand::Allow { values, terms } => (BenignChange::Allow, values, &terms.reason, terms.expires),
@@ -105,7 +105,7 @@ fn import_lists(
             }
 
             // One bad list among several: warn and carry on.
-            Err(error) if lists.len() > 1 && is_fault_of_list(&error) => {
+            Err(error) if lists.len() > 1 && is_caused_by_list_file(&error) => {
                 answer.warnings.push(format!("`{}` was skipped: {error}", path.display()));
                 exit_code = ExitCode::Failure;
             }
@@ -151,7 +151,7 @@ fn find_list_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
     Ok(lists)
 }
 
-fn is_fault_of_list(error: &CommandError) -> bool {
+fn is_caused_by_list_file(error: &CommandError) -> bool {
     match error {
         CommandError::Client(ClientError::Refused(answer)) => answer.code == ErrorCode::Refused,
         other => matches!(other, CommandError::TooLong { .. } | CommandError::File { .. }),

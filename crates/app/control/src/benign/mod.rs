@@ -42,9 +42,9 @@ pub struct BenignValues {
     pub(super) action_log: OperatorActionLog,
 }
 
-pub(crate) fn routes(benign: BenignValues) -> Router {
+pub(crate) fn build_router(benign: BenignValues) -> Router {
     Router::new()
-        .route("/v1/benign", get(handle_list).post(handle_change))
+        .route("/v1/benign", get(handle_list).post(handle_change_allowlist))
         .route("/v1/benign/lists", post(handle_import))
         .with_state(benign)
 }
@@ -54,9 +54,9 @@ async fn handle_list(State(control): State<BenignValues>) -> Json<BenignResponse
     Json(BenignResponse { entries: control.benign.entries_in_force(), configured_lists, warnings: Vec::new() })
 }
 
-async fn handle_change(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
+async fn handle_change_allowlist(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
     let request: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.apply_change(caller, request))?))
+    Ok(Json(block_in_place(|| control.apply_and_record_change(caller, request))?))
 }
 
 async fn handle_import(
@@ -72,11 +72,11 @@ async fn handle_import(
 
 impl BenignValues {
     /// Applies a change and records the operator who made it. Blocks the thread.
-    pub fn apply_change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
+    pub fn apply_and_record_change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
         if request.values.is_empty() {
             return Err(ServiceError::usage_error("the request contains no values"));
         }
-        let (uid, options) = build_entry_options(caller, request.reason, request.expires_in_s)?;
+        let (uid, options) = resolve_uid_and_entry_options(caller, request.reason, request.expires_in_s)?;
         let (verb, entries) = match request.order {
             BenignChange::Add => {
                 ("mark as benign", self.benign.mark_benign_or_allowed(&request.values, false, &options)?)
@@ -97,7 +97,7 @@ impl BenignValues {
         json: Vec<u8>,
         query: ImportQuery,
     ) -> Result<BenignResponse, ServiceError> {
-        let (uid, options) = build_entry_options(caller, query.reason, query.expires_in_s)?;
+        let (uid, options) = resolve_uid_and_entry_options(caller, query.reason, query.expires_in_s)?;
         let (entry, list) = self.benign.import_warning_list(json, &options)?;
         let mut answer = BenignResponse { entries: vec![entry], ..BenignResponse::default() };
         if list.unusable > 0 {
@@ -121,7 +121,7 @@ impl BenignValues {
     }
 }
 
-pub(crate) fn build_entry_options(
+pub(crate) fn resolve_uid_and_entry_options(
     caller: Caller,
     reason: String,
     lifetime_s: Option<u64>,

@@ -45,7 +45,7 @@ struct ContactsFile {
     contact: Vec<ContactEntry>,
 }
 
-pub fn run(client: &ControlClient, arguments: &ContactsArguments, output: Output) -> CommandResult {
+pub fn run_contacts_command(client: &ControlClient, arguments: &ContactsArguments, output: Output) -> CommandResult {
     let answer: ContactsResponse = match &arguments.command {
         None => client.get("/v1/contacts")?,
         Some(ContactsCommand::State { file }) => {

@@ -37,10 +37,10 @@ pub struct ContactService {
 
 type RouteState = State<ContactService>;
 
-pub(crate) fn routes(contacts: ContactService) -> Router {
+pub(crate) fn build_router(contacts: ContactService) -> Router {
     Router::new()
-        .route("/v1/contacts", get(handle_list).post(handle_change))
-        .route("/v1/contacts/copy", get(handle_encrypted_copy))
+        .route("/v1/contacts", get(handle_list).post(handle_change_own_contacts))
+        .route("/v1/contacts/copy", get(handle_export_encrypted_contacts))
         .with_state(contacts)
 }
 
@@ -49,7 +49,7 @@ async fn handle_list(State(control): RouteState) -> ApiResult<ContactsResponse> 
 }
 
 /// Replaces, confirms or erases this hub's contacts, and sends the result to the other hubs.
-async fn handle_change(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
+async fn handle_change_own_contacts(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
     let body = read_body_within_limit(body, CONTACTS_BYTES_MAX).await?;
     // Discard the parser's error, which may quote the personal data in the request.
     let request: ContactsRequest =
@@ -65,7 +65,7 @@ async fn handle_change(State(control): RouteState, body: Body) -> ApiResult<Cont
 /// Returns the duty contacts of all hubs as a hex-encoded file that only the associate `to` can decrypt. An
 /// associate is a member without a hub, such as a coordinator. Fails unless the roster (the signed member list)
 /// names it with a role that may read contacts.
-async fn handle_encrypted_copy(
+async fn handle_export_encrypted_contacts(
     State(control): RouteState,
     Params(query): Params<ContactCopyQuery>,
 ) -> ApiResult<ContactCopyResponse> {
@@ -148,7 +148,7 @@ impl ContactService {
         Ok(ContactsResponse { hubs, waiting: contacts::count_pending_recipients(&self.sync)? })
     }
 
-    pub(super) fn contacts_warning(&self, now: UnixSeconds) -> Option<String> {
+    pub(super) fn describe_own_contacts_problem(&self, now: UnixSeconds) -> Option<String> {
         match self.load_own_card() {
             Ok(Some(card)) if card.contacts.is_empty() => None,
             Ok(Some(card)) if now.0.saturating_sub(card.confirmed.0) < CONFIRM_SECONDS => None,

@@ -22,7 +22,7 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::publish::{Publisher, read_single_object};
+use cresset_hub::publish::{Publisher, parse_and_mark_single_object};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
@@ -47,7 +47,7 @@ pub struct ContributionService {
 
 type RouteState = State<(ContributionService, Arc<Accounts>)>;
 
-pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
+pub(crate) fn build_router(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
     Router::new()
         .route("/v1/contributions", get(handle_list))
         .route("/v1/contributions/{id}", get(handle_show))
@@ -90,11 +90,11 @@ impl ContributionService {
 
     /// Returns a contribution with its document and units.
     pub fn load_contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionResponse, ServiceError> {
-        let (mut summary, native) = self.load_document(accounts, id)?;
+        let (mut summary, native) = self.load_summary_and_document(accounts, id)?;
         let replaces = self.find_objects_replaced_by(accounts, &summary, &native)?;
         summary.taken |= replaces.iter().any(|replaced| replaced.foreign);
         let format = self.publisher.find_format(summary.media_type.as_deref());
-        let object = read_single_object(&self.publisher, format, &native)?;
+        let object = parse_and_mark_single_object(&self.publisher, format, &native)?;
         let units = object.units.iter().enumerate();
         let units = units.map(|(at, unit)| ContributedUnit {
             unit: label_unit(at, &unit),
@@ -106,7 +106,7 @@ impl ContributionService {
 
     /// The stored objects that publishing the contribution would replace.
     pub fn find_replaced_objects(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
-        let (summary, native) = self.load_document(accounts, id)?;
+        let (summary, native) = self.load_summary_and_document(accounts, id)?;
         self.find_objects_replaced_by(accounts, &summary, &native)
     }
 
@@ -143,11 +143,11 @@ impl ContributionService {
     }
 
     /// Returns a contribution with its unparsed document.
-    pub fn load_document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
+    pub fn load_summary_and_document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let number = QueueNumber(id);
         Ok(match self.submissions.get(number)? {
             Some(submission) => {
-                (self.summarise_submission(accounts, number, submission)?, self.submissions.document(number)?)
+                (self.summarise_submission(accounts, number, submission)?, self.submissions.read_document(number)?)
             }
             None => self.contributions.load_submission(accounts, id)?,
         })
@@ -171,7 +171,7 @@ impl ContributionService {
     }
 
     /// Publishes a contribution according to a plan file.
-    pub async fn publish_planned(
+    pub async fn publish_contribution_with_plan(
         &self,
         caller: Caller,
         id: u64,
@@ -198,7 +198,7 @@ impl ContributionService {
         let number = QueueNumber(request.id);
         let refused = match self.submissions.get(number)? {
             Some(submission) => {
-                self.submissions.refuse(number)?;
+                self.submissions.reject_and_destroy(number)?;
                 self.summarise_submission(accounts, number, submission)?
             }
             None => self.contributions.reject_submission(accounts, request.id, reason.clone())?,
@@ -222,7 +222,7 @@ impl ContributionService {
             account: account.map_or_else(|| submission.account.to_string(), |account| account.name.clone()),
             organisation: account.map(|account| account.organisation.name.clone()).unwrap_or_default(),
             since: submission.since.0,
-            taken: self.submissions.is_owned_by_others(number, &submission)?,
+            taken: self.submissions.conflicts_with_other_owner(number, &submission)?,
             title: submission.title,
             media_type: Some(submission.media_type),
         })

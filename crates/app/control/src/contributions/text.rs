@@ -32,13 +32,13 @@ pub fn render_contribution(answer: &ContributionResponse) -> String {
              * `cresset contribution publish {id} --dry-run` says who would get what\n\
              * `cresset contribution publish {id}` publishes it\n\
              * `cresset contribution refuse {id} --reason ...` {refusal}\n",
-        render_facts(answer),
+        render_metadata_table(answer),
         render_units(answer)
     )
 }
 
 /// Renders who contributed what, and which stored objects it would replace.
-fn render_facts(answer: &ContributionResponse) -> String {
+fn render_metadata_table(answer: &ContributionResponse) -> String {
     let ContributionSummary { event, version, title, account, organisation, since, taken, .. } = &answer.summary;
 
     let mut facts = Table::new(0);

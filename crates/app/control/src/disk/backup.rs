@@ -20,7 +20,7 @@ const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 const LAST_BACKUP: &str = "last-backup";
 
 /// When the last complete backup was made.
-pub fn last_backup_time(store: &Store) -> Option<u64> {
+pub fn read_last_backup_time(store: &Store) -> Option<u64> {
     let text = match store.is_postgres() {
         true => store.cursors.cursor(LAST_BACKUP).ok()??,
         false => std::fs::read(store.path().with_file_name(LAST_BACKUP)).ok()?,
@@ -55,7 +55,7 @@ pub fn back_up(
     // A store that rejects writes must still be backed up. If the error matters, copying the attachments reports it again.
     let _ = cresset_attachments::backup::register_directory(store, directory);
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
-    let attachment_copy = cresset_attachments::backup::back_up(store, attachments, directory);
+    let attachment_copy = cresset_attachments::backup::back_up_and_prune(store, attachments, directory);
 
     let mut warnings = Vec::from_iter(record_time_if_complete(store, &manifest, attachment_copy.is_ok(), now));
 
@@ -123,7 +123,7 @@ fn list_content_warnings(store: &Store, directory: &Path, name: &str) -> Result<
 }
 
 /// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
-pub fn lost_journal_warning(fence_dir: &Path) -> Option<String> {
+pub fn describe_lost_journal(fence_dir: &Path) -> Option<String> {
     (!journal::is_live_and_intact(fence_dir)).then(|| {
         format!(
             "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \
@@ -137,8 +137,8 @@ pub fn lost_journal_warning(fence_dir: &Path) -> Option<String> {
 }
 
 /// Warnings about data that a restore did not recover, and about later decisions that it undid.
-pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
-    [describe_missing_data(restored, data_dir), describe_undone_decisions(restored), describe_special_files(restored)]
+pub fn list_restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
+    [describe_missing_data(restored, data_dir), describe_undone_decisions(restored), list_restored_file_warnings(restored)]
         .concat()
 }
 
@@ -182,7 +182,7 @@ fn describe_undone_decisions(restored: &RestoreOutcome) -> Vec<String> {
 }
 
 /// Lists the files that the restore left alone, moved aside or found damaged.
-fn describe_special_files(restored: &RestoreOutcome) -> Vec<String> {
+fn list_restored_file_warnings(restored: &RestoreOutcome) -> Vec<String> {
     let mut warnings = Vec::new();
     if !restored.kept.is_empty() {
         warnings.push(format!("kept as found on this disk, not taken from the backup: {}", restored.kept.join(", ")));

@@ -30,20 +30,20 @@ impl StoreCheckScope<'_> {
         store: &Store,
         progress: &(dyn Fn(FsckProgress<'_>) + Sync),
     ) -> Result<FsckReport, StoreError> {
-        let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
-        store.fsck(&self.fsck_options(&is_signed, progress))
+        let is_signed = |log: &LogId, head: &StoredHead| self.has_valid_head_signature(log, head);
+        store.fsck(&self.build_fsck_options(&is_signed, progress))
     }
 
     /// Repairs a database that no process has open.
-    pub fn repair(
+    pub fn repair_store(
         self,
         path: &std::path::Path,
         keys: KeyAccess,
         progress: &(dyn Fn(FsckProgress<'_>) + Sync),
     ) -> Result<(Store, RepairOutcome), StoreError> {
-        let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
+        let is_signed = |log: &LogId, head: &StoredHead| self.has_valid_head_signature(log, head);
         let (store, repair) =
-            Store::repair_with(path, &StoreOptions::default(), &self.fsck_options(&is_signed, progress), Some(keys))?;
+            Store::repair_with(path, &StoreOptions::default(), &self.build_fsck_options(&is_signed, progress), Some(keys))?;
         if repair.lost_something() {
             let leaves = match store.logs.log_size(&self.own) {
                 // The first leaf was lost, so the log must be recovered as a whole.
@@ -55,7 +55,7 @@ impl StoreCheckScope<'_> {
         Ok((store, repair))
     }
 
-    fn fsck_options<'p>(
+    fn build_fsck_options<'p>(
         self,
         is_signed: &'p (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
         progress: &'p (dyn Fn(FsckProgress<'_>) + Sync),
@@ -63,7 +63,7 @@ impl StoreCheckScope<'_> {
         FsckOptions { consortium: *self.directory.consortium(), own: self.own, is_signed, progress }
     }
 
-    fn is_signed(self, log: &LogId, head: &StoredHead) -> bool {
+    fn has_valid_head_signature(self, log: &LogId, head: &StoredHead) -> bool {
         let known = self.directory.log(log);
         known.is_some_and(|known| {
             known.parse_note(&head.note).and_then(|note| known.verify_note(note, &Verifier)).is_ok()
@@ -112,7 +112,7 @@ fn describe_finding(store: &Store, finding: &StoreFinding) -> FsckFinding {
 }
 
 /// The finding for a missing or damaged file of one of this hub's attachments.
-pub(super) fn attachment_finding((id, damage): (ObjectUuid, ContentDamage)) -> FsckFinding {
+pub(super) fn build_attachment_finding((id, damage): (ObjectUuid, ContentDamage)) -> FsckFinding {
     let fault = match damage {
         ContentDamage::Missing => DamageKind::Missing,
         ContentDamage::Wrong => DamageKind::Wrong,

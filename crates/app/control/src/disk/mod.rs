@@ -20,7 +20,7 @@ use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{StorageProblem, Store};
 use parking_lot::Mutex;
 
-use self::inspection::{StoreCheckScope, attachment_finding, build_fsck_response};
+use self::inspection::{StoreCheckScope, build_attachment_finding, build_fsck_response};
 use self::types::{BackupRequest, BackupResponse, DiskState, FsckResponse, FsckState};
 
 /// Checks and backs up the store.
@@ -33,14 +33,14 @@ pub struct StoreMaintenance {
     pub(super) inspection: Arc<Mutex<FsckState>>,
 }
 
-pub(crate) fn routes(disk: StoreMaintenance) -> Router {
+pub(crate) fn build_router(disk: StoreMaintenance) -> Router {
     Router::new()
-        .route("/v1/fsck", get(handle_fsck_state).post(handle_start_fsck))
+        .route("/v1/fsck", get(handle_get_fsck_state).post(handle_start_fsck))
         .route("/v1/backup", post(handle_backup))
         .with_state(disk)
 }
 
-async fn handle_fsck_state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
+async fn handle_get_fsck_state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     Json(control.inspection.lock().clone())
 }
 
@@ -100,7 +100,7 @@ impl StoreMaintenance {
         *self.inspection.lock() = FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
         let mut response = build_fsck_response(&self.store, &report);
         match self.attachments.find_damaged_own_attachments() {
-            Ok(damaged) => response.findings.extend(damaged.into_iter().map(attachment_finding)),
+            Ok(damaged) => response.findings.extend(damaged.into_iter().map(build_attachment_finding)),
             Err(error) if response.findings.is_empty() => return Err(error.to_string()),
             // If the attachments cannot be checked, still report the damage that was found in the store.
             Err(_) => {}
@@ -115,11 +115,11 @@ impl StoreMaintenance {
 
     /// When the last backup was made, in POSIX seconds.
     pub fn last_backup_time(&self) -> Option<u64> {
-        backup::last_backup_time(&self.store)
+        backup::read_last_backup_time(&self.store)
     }
 
     /// The state of the disk, with a remedy if it has a problem.
-    pub fn disk_state(&self) -> DiskState {
+    pub fn assess_disk_state(&self) -> DiskState {
         let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.store.trouble() {
             Some(StorageProblem::Full) => {
@@ -144,7 +144,7 @@ impl StoreMaintenance {
         self.store.unreadable()
     }
 
-    pub(super) fn unreadable_warning(&self) -> Option<String> {
+    pub(super) fn format_unreadable_warning(&self) -> Option<String> {
         unreadable::format_summary(self.count_unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
     }
 

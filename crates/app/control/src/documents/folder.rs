@@ -49,7 +49,7 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
         for entry in fs::read_dir(&folder).map_err(read_error)? {
             let entry = entry.map_err(read_error)?;
 
-            let Some(name) = normalise_file_name(&entry) else { continue };
+            let Some(name) = normalise_name_unless_ignored(&entry) else { continue };
 
             // Links to folders are not followed: they can form a loop.
             if with_subfolders && entry.file_type().map_err(read_error)?.is_dir() {
@@ -77,7 +77,7 @@ fn check_file_count(root: &Path, count: usize) -> Result<(), CommandError> {
 }
 
 /// Returns a name in lower case and without `.gz`, or `None` for a hidden file or a feed's manifest.
-fn normalise_file_name(entry: &fs::DirEntry) -> Option<String> {
+fn normalise_name_unless_ignored(entry: &fs::DirEntry) -> Option<String> {
     let name = entry.file_name().to_string_lossy().to_lowercase();
     let name = name.strip_suffix(".gz").unwrap_or(&name);
     if name.starts_with('.') || name == MANIFEST {

@@ -93,7 +93,7 @@ pub struct ValidatedFile {
 }
 
 impl ValidatedFile {
-    pub(crate) fn has_unread_text(&self) -> bool {
+    pub(crate) fn has_unrecognised_text(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
@@ -152,7 +152,7 @@ impl ValidatedFiles {
     /// Reads one file, and records it as valid or failed. Only an unreadable file or sidecar file is an error.
     fn read_and_record_file(&mut self, path: &Path, tally: &mut ImportTally) -> Result<(), CommandError> {
         let content = files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?;
-        let imported = self.import(content, path);
+        let imported = self.convert_file_to_document(content, path);
         if let Ok((document, _)) = &imported {
             tally.record_format(document.name);
         }
@@ -186,7 +186,7 @@ impl ValidatedFiles {
         Ok(())
     }
 
-    fn import(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
+    fn convert_file_to_document(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
         let mut list =
             ListOptions::parse(self.options.columns.iter().map(String::as_str), self.options.encoding.as_deref())?;
         if let Some(name) = &self.options.feed {
@@ -207,8 +207,8 @@ impl ValidatedFiles {
     }
 
     /// Holds every list that contains unrecognised text for review.
-    pub(crate) fn hold_lists_with_unread_text(&mut self) {
-        for document in self.files.iter_mut().filter(|document| document.has_unread_text()) {
+    pub(crate) fn hold_lists_with_unrecognised_text(&mut self) {
+        for document in self.files.iter_mut().filter(|document| document.has_unrecognised_text()) {
             document.is_held = true;
             document.notes.push(UNREAD_TEXT_HELD.to_owned());
         }
@@ -273,7 +273,7 @@ impl ValidatedFiles {
         }
 
         let path = &document.path;
-        let imported = self.import(files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?, path);
+        let imported = self.convert_file_to_document(files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?, path);
         let (imported, layout) = imported.map_err(|error| file_intake_error(path, &error))?;
         // The user's decision applies only to the content that was first read.
         if layout != document.layout {

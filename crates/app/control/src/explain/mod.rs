@@ -29,10 +29,10 @@ pub struct PolicyExplainer {
     pub(super) uploads: UploadLimiter,
 }
 
-pub(crate) fn routes(explainer: PolicyExplainer) -> Router {
+pub(crate) fn build_router(explainer: PolicyExplainer) -> Router {
     Router::new()
         .route("/v1/explain", get(handle_explain).post(handle_explain_document))
-        .route("/v1/why-not", get(handle_why_not).post(handle_why_not_document))
+        .route("/v1/why-not", get(handle_suggest_object_changes).post(handle_suggest_document_changes))
         .with_state(explainer)
 }
 
@@ -40,7 +40,7 @@ async fn handle_explain(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
 ) -> ApiResult<ExplainResponse> {
-    Ok(Json(control.explain(query, None).await?))
+    Ok(Json(control.explain_release_decisions(query, None).await?))
 }
 
 async fn handle_explain_document(
@@ -49,17 +49,17 @@ async fn handle_explain_document(
     body: Body,
 ) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.try_acquire()?;
-    Ok(Json(control.explain(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?))
+    Ok(Json(control.explain_release_decisions(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }
 
-async fn handle_why_not(
+async fn handle_suggest_object_changes(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
 ) -> ApiResult<ExplainResponse> {
     Ok(Json(control.suggest_changes(query, None).await?))
 }
 
-async fn handle_why_not_document(
+async fn handle_suggest_document_changes(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,

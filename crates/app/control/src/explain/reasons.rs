@@ -28,7 +28,7 @@ use crate::objects::label_unit;
 
 impl PolicyExplainer {
     /// Explains which units a hub received from an object, or would receive from a document.
-    pub async fn explain(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
+    pub async fn explain_release_decisions(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
         run_blocking(move || recipient.explain_target(subject)).await
@@ -42,7 +42,7 @@ impl PolicyExplainer {
     ) -> Result<ExplainResponse, ServiceError> {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
-        run_blocking(move || recipient.suggest_changes_for(subject)).await
+        run_blocking(move || recipient.suggest_changes_for_target(subject)).await
     }
 
     fn resolve_target(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainTarget, ServiceError> {
@@ -61,7 +61,7 @@ impl PolicyExplainer {
         }
     }
 
-    fn plan_file(&self, file: Vec<u8>, parameters: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
+    fn plan_file_release(&self, file: Vec<u8>, parameters: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
         let format = self.publisher.find_format(parameters.media_type.as_deref());
         let (native, _) = intake::prepare_document(&self.publisher, format, file, IntakeOptions::default(), None)?;
         Ok(publish::parse_and_plan(&self.publisher, &native, parameters)?)
@@ -96,24 +96,24 @@ impl ExplainedRecipient {
         let objects = match subject {
             ExplainTarget::Published(uuid) => {
                 let published = PublishedVersion::load_newest(&self.explainer.publisher, &uuid)?;
-                vec![self.explain_published(&published)?]
+                vec![self.explain_published_version(&published)?]
             }
             ExplainTarget::Document(file, parameters) => {
-                let planned = self.explainer.plan_file(file, &parameters)?;
-                planned.iter().map(|planned| self.explain_planned(planned)).collect::<Result<_, _>>()?
+                let planned = self.explainer.plan_file_release(file, &parameters)?;
+                planned.iter().map(|planned| self.explain_planned_release(planned)).collect::<Result<_, _>>()?
             }
         };
         Ok(self.build_response(objects))
     }
 
     /// Plans the release of `subject`, and suggests changes for the units that this hub would not get.
-    fn suggest_changes_for(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
+    fn suggest_changes_for_target(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
         let (planned, received) = match subject {
             ExplainTarget::Published(uuid) => {
-                let (planned, received) = self.plan_published_object(&uuid)?;
+                let (planned, received) = self.replan_and_list_received_units(&uuid)?;
                 (planned, Some(received))
             }
-            ExplainTarget::Document(file, parameters) => (self.explainer.plan_file(file, &parameters)?, None),
+            ExplainTarget::Document(file, parameters) => (self.explainer.plan_file_release(file, &parameters)?, None),
         };
 
         let mut budget = SuggestionBudget::default();
@@ -124,7 +124,7 @@ impl ExplainedRecipient {
     }
 
     /// Plans a published object again. Also returns the units that this hub has already received.
-    fn plan_published_object(&self, uuid: &ObjectUuid) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
+    fn replan_and_list_received_units(&self, uuid: &ObjectUuid) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
         let published = PublishedVersion::load_newest(&self.explainer.publisher, uuid)?;
         let (parsed, parameters) = published.to_object_and_parameters()?;
         let planned = publish::plan_as_marked(&self.explainer.publisher, parsed, &parameters)?;
@@ -141,7 +141,7 @@ impl ExplainedRecipient {
 
     /// Explains each unit by the newest release that sent it to the hub, or else by the newest release. A later publish never
     /// revokes a unit.
-    fn explain_published(&self, published: &PublishedVersion) -> Result<ExplainedObject, ServiceError> {
+    fn explain_published_version(&self, published: &PublishedVersion) -> Result<ExplainedObject, ServiceError> {
         let decided = self.find_releases_with_decision(published);
         let labels = label_units(&published.units);
         let Some(&(newest, newest_at)) = decided.first() else {
@@ -161,10 +161,10 @@ impl ExplainedRecipient {
 
     /// The releases that contain a decision for this hub, each with the hub's index among the recipients.
     fn find_releases_with_decision<'a>(&self, published: &'a PublishedVersion) -> Vec<(&'a ReleaseRecord, usize)> {
-        published.releases.iter().filter_map(|release| Some((release, self.recipient_index(&release.table)?))).collect()
+        published.releases.iter().filter_map(|release| Some((release, self.find_recipient_index(&release.table)?))).collect()
     }
 
-    fn recipient_index(&self, table: &ReleaseAudit) -> Option<usize> {
+    fn find_recipient_index(&self, table: &ReleaseAudit) -> Option<usize> {
         table.recipients.iter().position(|recipient| recipient.hub == self.hub.id)
     }
 
@@ -186,10 +186,10 @@ impl ExplainedRecipient {
             .collect())
     }
 
-    fn explain_planned(&self, planned: &PlannedPublish) -> Result<ExplainedObject, ServiceError> {
+    fn explain_planned_release(&self, planned: &PlannedPublish) -> Result<ExplainedObject, ServiceError> {
         let table = &planned.plan.audit;
         let labels = label_units(&planned.parsed.object.units);
-        let at = self.recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let at = self.find_recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
         let explained = explain(&*load_deciding_engine(&self.explainer, table)?, table, at);
         Ok(build_explained_object(
             table,
@@ -211,7 +211,7 @@ impl ExplainedRecipient {
         // The table holds policy's decision for each unit and recipient. Find this hub in it.
         let table = &planned.plan.audit;
         let labels = label_units(&planned.parsed.object.units);
-        let recipient_index = self.recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let recipient_index = self.find_recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
 
         // Ask the policy engine which changes would make it release more to this hub.
         let engine = load_deciding_engine(&self.explainer, table)?;

@@ -46,7 +46,7 @@ pub struct ExportArguments {
 }
 
 /// Asks the hub to write an audit bundle, and prints what was exported.
-pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
+pub fn export_audit_bundle(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
     // With `--json` the default is not to wait: a script can check `confirmation` instead.
     let wait_s = match arguments.wait {
         Some(0) => None,

@@ -42,7 +42,7 @@ impl LogConfirmation {
         }
 
         let until = self.confirmed_until.map(format_utc_time);
-        let extent = self.describe_extent(until.as_deref());
+        let extent = self.describe_confirmed_extent(until.as_deref());
         let Some(first) = self.first_unconfirmed else {
             return vec![rule, format!("{extent} That covers every record that an audit asks about.")];
         };
@@ -77,7 +77,7 @@ impl LogConfirmation {
     }
 
     /// Says up to which leaf and time the log is confirmed.
-    fn describe_extent(&self, until: Option<&str>) -> String {
+    fn describe_confirmed_extent(&self, until: Option<&str>) -> String {
         match (self.confirmed_size.checked_sub(1), until) {
             (Some(last), Some(until)) => {
                 format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
@@ -153,7 +153,7 @@ impl<'l> ConfirmationSnapshot<'l> {
         until: Option<UnixSeconds>,
     ) -> Result<Option<u64>, StoreError> {
         for (index, leaf) in &tail.leaves {
-            if is_not_after_end(leaf.time, until) && !self.may_be_slot(*index, leaf)? {
+            if is_not_after_end(leaf.time, until) && !self.may_be_periodic_leaf(*index, leaf)? {
                 return Ok(Some(*index));
             }
         }
@@ -165,7 +165,7 @@ impl<'l> ConfirmationSnapshot<'l> {
 
     /// Whether a leaf may be one that the hub logs at fixed intervals, which needs no confirmation. The content of another hub's
     /// PRIVATE leaves is unknown here, so each of them may be.
-    fn may_be_slot(&self, index: u64, leaf: &Leaf) -> Result<bool, StoreError> {
+    fn may_be_periodic_leaf(&self, index: u64, leaf: &Leaf) -> Result<bool, StoreError> {
         if leaf.kind != LeafKind::Private {
             return Ok(false);
         }

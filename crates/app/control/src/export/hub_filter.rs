@@ -43,7 +43,7 @@ impl<'s> HubRecordFilter<'s> {
     /// concern any hub.
     ///
     /// Call this in log order: a record is also included if it refers to an earlier one that was.
-    pub(super) fn select_record(
+    pub(super) fn match_and_track_record(
         &mut self,
         index: LeafIndex,
         leaf: &Leaf,
@@ -52,19 +52,19 @@ impl<'s> HubRecordFilter<'s> {
         let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
 
         let is_included = match RecordKind::of_share(&opening.share) {
-            Some(RecordKind::Release) => self.select_release(leaf, &audit),
-            Some(RecordKind::Publish) => self.select_publish(index, &audit),
-            Some(RecordKind::Withdraw) => self.withdraws_selected_view(opening),
+            Some(RecordKind::Release) => self.match_and_track_release(leaf, &audit),
+            Some(RecordKind::Publish) => self.match_and_track_publish(index, &audit),
+            Some(RecordKind::Withdraw) => self.is_withdrawal_of_selected_view(opening),
             Some(RecordKind::Slot) => self.mentions_hub_logs(&audit),
             Some(RecordKind::Fetch) => self.is_fetch_by_hubs(opening),
-            Some(RecordKind::Transfer) => self.select_transfer(opening, &audit),
+            Some(RecordKind::Transfer) => self.match_and_track_transfer(opening, &audit),
             _ => false,
         };
         Ok(is_included)
     }
 
     /// Selects and remembers a release that gave anything to the hubs.
-    fn select_release(&mut self, leaf: &Leaf, audit: &[u8]) -> bool {
+    fn match_and_track_release(&mut self, leaf: &Leaf, audit: &[u8]) -> bool {
         let is_to_hubs = ReleaseAudit::from_bytes(audit).is_ok_and(|table| self.releases_units_to_hubs(&table));
         if is_to_hubs {
             self.releases.insert(leaf.commitment);
@@ -73,7 +73,7 @@ impl<'s> HubRecordFilter<'s> {
     }
 
     /// Selects and remembers whatever a selected release sent, to any hub, because the auditor's replay counts it.
-    fn select_publish(&mut self, index: LeafIndex, audit: &[u8]) -> bool {
+    fn match_and_track_publish(&mut self, index: LeafIndex, audit: &[u8]) -> bool {
         let Ok(view) = PublishAudit::decode(audit) else { return false };
         let is_release_included = self.releases.contains(&view.release);
         if is_release_included {
@@ -83,7 +83,7 @@ impl<'s> HubRecordFilter<'s> {
     }
 
     /// Whether a withdrawal refers to a Publish record that was selected.
-    fn withdraws_selected_view(&self, opening: &Opening) -> bool {
+    fn is_withdrawal_of_selected_view(&self, opening: &Opening) -> bool {
         let Ok(share) = WithdrawShare::decode(&opening.share) else { return false };
         share.target_log.is_none() && self.views.contains(&share.target)
     }
@@ -100,13 +100,13 @@ impl<'s> HubRecordFilter<'s> {
     }
 
     /// Selects a transfer that has an item which concerns the hubs.
-    fn select_transfer(&mut self, opening: &Opening, audit: &[u8]) -> bool {
+    fn match_and_track_transfer(&mut self, opening: &Opening, audit: &[u8]) -> bool {
         let Ok(share) = TransferShare::decode(&opening.share) else { return false };
-        TransferAudit::decode_and_verify(audit, &share).is_ok_and(|record| self.transfer_concerns_hubs(&record.items))
+        TransferAudit::decode_and_verify(audit, &share).is_ok_and(|record| self.match_and_track_transfer_items(&record.items))
     }
 
     /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.
-    fn transfer_concerns_hubs(&mut self, items: &[TransferItem]) -> bool {
+    fn match_and_track_transfer_items(&mut self, items: &[TransferItem]) -> bool {
         let mut is_included = false;
         for item in items {
             match item {

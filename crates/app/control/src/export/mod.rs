@@ -70,17 +70,17 @@ impl ValidatedExport {
     }
 }
 
-pub(crate) fn routes(service: AuditExportService) -> Router {
+pub(crate) fn build_router(service: AuditExportService) -> Router {
     Router::new().route("/v1/export", post(handle_export)).with_state(service)
 }
 
 async fn handle_export(State(control): State<AuditExportService>, body: Body) -> ApiResult<ExportResponse> {
-    Ok(Json(control.export(read_json(body, REQUEST_BYTES_MAX).await?).await?))
+    Ok(Json(control.export_bundle(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
 impl AuditExportService {
     /// Writes an audit bundle.
-    pub async fn export(&self, request: ExportRequest) -> Result<ExportResponse, ServiceError> {
+    pub async fn export_bundle(&self, request: ExportRequest) -> Result<ExportResponse, ServiceError> {
         let control = self.clone();
         let request_copy = request.clone();
         let resolved = run_blocking(move || control.validate_request(&request_copy)).await?;
@@ -133,7 +133,7 @@ impl AuditExportService {
         // Other hubs confirm our log by entries in theirs. Load those before the logs are copied, so that the bundle
         // contains every confirmation counted here.
         let confirmations = ConfirmationSnapshot::load(log, &export.own_log)?;
-        let (mut bundle, released) = self.write_records(destination, &scope, &request, &export)?;
+        let (mut bundle, released) = self.start_bundle_with_records(destination, &scope, &request, &export)?;
         timestamps::add_to_bundle(&self.store, &mut bundle)?;
 
         // Work out how much of this hub's exported log the other hubs have confirmed.
@@ -240,7 +240,7 @@ impl AuditExportService {
     /// Begins an audit bundle (an export for an auditor) with the logs and this hub's private records of its
     /// decisions, limited to the period and the hubs in `export`. If the request asks for titles, also returns the
     /// ids of the objects that those records show as released, so that their titles can be added later.
-    fn write_records(
+    fn start_bundle_with_records(
         &self,
         destination: BundleDestination<'_>,
         scope: &BundleScope,
@@ -256,7 +256,7 @@ impl AuditExportService {
             filter: &mut |index, leaf, opening| {
                 // `leaf` is the public log entry, and `opening` the private record behind it. Naming no hubs
                 // selects every record.
-                let is_included = export.hubs.is_empty() || hub_filter.select_record(index, leaf, opening)?;
+                let is_included = export.hubs.is_empty() || hub_filter.match_and_track_record(index, leaf, opening)?;
 
                 // Only the record of a release decodes here; other kinds are passed over.
                 if is_included
@@ -310,7 +310,7 @@ impl AuditExportService {
         let sources = publisher.detectors().sources.clone();
         let access =
             AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
-        Ok(TitlesFile::collect(&access, objects, wanted)?)
+        Ok(TitlesFile::collect_readable_titles(&access, objects, wanted)?)
     }
 
     /// Selects the audit bundle's content. Backups kept for other hubs cannot be filtered, so only a full bundle has them.

@@ -24,7 +24,7 @@ pub(super) fn collect_roster_files(
     }
     let mut files = Vec::new();
     for (consortium, partner) in &entries {
-        let chain = catalog.partner_chain(partner)?;
+        let chain = catalog.load_partner_roster_chain(partner)?;
         files.extend(chain.map(|chain| (format!("partners/{consortium}.cbor"), chain.to_file().to_bytes())));
     }
     Ok(files)

@@ -102,7 +102,7 @@ impl ScheduledExport {
     /// Writes the next in a series of signed archives (bundles) with which an auditor follows the hubs' logs. It
     /// holds up to `leaves_max` new entries of each log, and a position file records how far the export has come.
     /// Returns `More` if entries remain, and `Idle` once it has caught up.
-    pub(super) fn export_next(&self, leaves_max: u64) -> Result<StepProgress, ServiceError> {
+    pub(super) fn export_next_bundle(&self, leaves_max: u64) -> Result<StepProgress, ServiceError> {
         let lifecycle = &self.service.lifecycle;
         let directory = &self.config.directory;
         let prefix = format!("{}_", lifecycle.log.origin.domain());
@@ -129,7 +129,7 @@ impl ScheduledExport {
         let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
         let position =
             ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
-        self.save_position(&position).map_err(|error| cannot_write_error(&self.position_file, &error))?;
+        self.save_position(&position).map_err(|error| build_write_error(&self.position_file, &error))?;
         Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
     }
 
@@ -137,7 +137,7 @@ impl ScheduledExport {
     fn prune_and_check_quota(&self, prefix: &str) -> Result<(), ServiceError> {
         let directory = &self.config.directory;
         let used_bytes =
-            self.prune_and_measure_bundles(prefix).map_err(|error| cannot_write_error(directory, &error))?;
+            self.prune_and_measure_bundles(prefix).map_err(|error| build_write_error(directory, &error))?;
         let used_mib = used_bytes >> 20;
         if used_mib >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
             let error =
@@ -212,7 +212,7 @@ fn parse_creation_time(name: &str, prefix: &str) -> Option<u64> {
     if is_ours { time.parse().ok() } else { None }
 }
 
-fn cannot_write_error(path: &Path, error: &io::Error) -> ServiceError {
+fn build_write_error(path: &Path, error: &io::Error) -> ServiceError {
     ServiceError::usage_error(format!("cannot write `{}`: {error}", path.display()))
         .with_hint("check the free space and the permissions, and under systemd `ReadWritePaths`")
 }
@@ -235,6 +235,6 @@ impl Connector for ScheduledExport {
             return Ok(StepProgress::Postponed(Duration::from_secs(self.config.every.min(START_DELAY_S))));
         }
         // Not on a detached thread, which would keep the database open after the hub has stopped.
-        Ok(cresset_tasks::block_in_place(|| self.export_next(LEAVES_MAX))?)
+        Ok(cresset_tasks::block_in_place(|| self.export_next_bundle(LEAVES_MAX))?)
     }
 }

@@ -25,7 +25,7 @@ async fn publish(node: &TestNode, number: u8, version: u64, title: &str, label: 
 async fn export(node: &TestNode, request: ExportRequest) -> (ExportResponse, Option<Vec<String>>) {
     let directory = tempfile::tempdir().unwrap();
     let request = ExportRequest { directory: directory.path().display().to_string(), ..request };
-    let answer = node.control.export.export(request).await.unwrap();
+    let answer = node.control.export.export_bundle(request).await.unwrap();
     let title = |line: &str| serde_json::from_str::<Value>(line).unwrap()["title"].as_str().unwrap().to_owned();
     let file = std::fs::read_to_string(directory.path().join(titles::PATH)).ok();
     (answer, file.map(|text| text.lines().map(title).collect()))
@@ -69,7 +69,7 @@ async fn an_export_says_how_far_the_log_is_confirmed() {
     assert_eq!(earlier.confirmation.unwrap().first_unconfirmed, None);
 
     let endless = ExportRequest { directory: "/absent".into(), wait_s: Some(WAIT_S_MAX + 1), ..Default::default() };
-    assert!(node.control.export.export(endless).await.unwrap_err().message.contains("at most 300 seconds"));
+    assert!(node.control.export.export_bundle(endless).await.unwrap_err().message.contains("at most 300 seconds"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +109,7 @@ async fn scheduled_exports_resume_pause_when_full_and_delete_only_their_own_file
     let directory = root.path().join("audit");
     let export = |leaves_max| {
         let config = serde_json::from_value(json!({ "directory": directory, "keep": "1m", "max_mib": 1 })).unwrap();
-        scheduled::ScheduledExport::new(node.control.export.clone(), config, root.path()).export_next(leaves_max)
+        scheduled::ScheduledExport::new(node.control.export.clone(), config, root.path()).export_next_bundle(leaves_max)
     };
     let files = || BTreeSet::from_iter(std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()));
     assert_eq!(export(1).unwrap(), StepProgress::More);

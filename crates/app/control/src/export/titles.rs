@@ -28,7 +28,7 @@ pub(super) struct TitlesFile {
 impl TitlesFile {
     /// Reads the current titles with the permissions of a person in the hub's organisation. Withdrawn, erased and embargoed objects
     /// are skipped. TLP:RED reads are recorded in the access log.
-    pub(super) fn collect(
+    pub(super) fn collect_readable_titles(
         access: &AccessService,
         objects: &BTreeSet<ObjectUuid>,
         selection: TitleSelection,
@@ -41,7 +41,7 @@ impl TitlesFile {
 
         let mut file = Self::default();
         for object in objects {
-            let Some(line) = format_title_line(&reader, object)? else { continue };
+            let Some(line) = read_title_as_json_line(&reader, object)? else { continue };
             if file.text.len() + line.len() > BYTES_MAX {
                 file.is_full = true;
                 break;
@@ -54,10 +54,10 @@ impl TitlesFile {
 }
 
 /// Formats an object's title as a line of JSON; `None` if the reader sees no title.
-fn format_title_line(reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<String>, StoreError> {
+fn read_title_as_json_line(reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<String>, StoreError> {
     let Some(handle) = reader.current_handle(object)? else { return Ok(None) };
     let Some(grant) = reader.resolve_visibility(&handle)?.grant() else { return Ok(None) };
-    let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
+    let Some(title) = reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
         return Ok(None);
     };
 

@@ -24,7 +24,7 @@ pub(super) async fn wait_until_confirmed(
     let size = log.writer.status().signed.map_or(0, |head| head.size.0);
     while Instant::now() < deadline && !log.leaving.is_requested() {
         let extent = block_in_place(|| ConfirmationSnapshot::load(log, &log.id)?.compute_confirmation(size, until))?;
-        if !can_obtain_missing_confirmations(&extent, &connected_states(lifecycle)) {
+        if !can_obtain_missing_confirmations(&extent, &list_connected_countries(lifecycle)) {
             break;
         }
         sleep(PAUSE).await;
@@ -32,7 +32,7 @@ pub(super) async fn wait_until_confirmed(
     Ok(())
 }
 
-fn connected_states(lifecycle: &LifecycleService) -> Vec<String> {
+fn list_connected_countries(lifecycle: &LifecycleService) -> Vec<String> {
     let snapshot = lifecycle.membership.snapshot();
     let peers = lifecycle.network.peers().into_iter().filter(|peer| !peer.limited);
     peers.filter_map(|peer| snapshot.roster.hub(&peer.hub).map(|hub| hub.country.to_string())).collect()

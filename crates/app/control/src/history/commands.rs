@@ -32,7 +32,7 @@ enum HistoryCommand {
     },
 }
 
-pub fn run(client: &ControlClient, arguments: &HistoryArguments, output: Output) -> CommandResult {
+pub fn run_history_command(client: &ControlClient, arguments: &HistoryArguments, output: Output) -> CommandResult {
     let (progress, result): (HistoryProgress, &str) = match &arguments.command {
         None => return output.print_success(&client.get("/v1/history")?, text::render_progress),
         Some(HistoryCommand::Approve { group, reason }) => {

@@ -26,19 +26,19 @@ struct HistoryControl {
     action_log: OperatorActionLog,
 }
 
-pub(crate) fn routes(history: Arc<HistoryService>, orders: OperatorActionLog) -> Router {
+pub(crate) fn build_router(history: Arc<HistoryService>, orders: OperatorActionLog) -> Router {
     Router::new()
-        .route("/v1/history", get(handle_progress))
-        .route("/v1/history/approve", post(handle_approve))
-        .route("/v1/history/retry", post(handle_retry))
+        .route("/v1/history", get(handle_get_progress))
+        .route("/v1/history/approve", post(handle_approve_amber_history))
+        .route("/v1/history/retry", post(handle_retry_withheld_history))
         .with_state(HistoryControl { history, action_log: orders })
 }
 
-async fn handle_progress(State(control): State<HistoryControl>) -> ApiResult<HistoryProgress> {
+async fn handle_get_progress(State(control): State<HistoryControl>) -> ApiResult<HistoryProgress> {
     Ok(Json(block_in_place(|| control.history.progress()).map_err(ServiceError::from)?))
 }
 
-async fn handle_approve(
+async fn handle_approve_amber_history(
     State(control): State<HistoryControl>,
     caller: Caller,
     body: Body,
@@ -48,14 +48,14 @@ async fn handle_approve(
     let reason = validate_operator_reason(request.reason)?;
     block_in_place(|| control.history.approve_amber_history(&request.group, user))?;
     control.action_log.record_action(user, format!("approve the TLP:AMBER history of group {}", request.group), reason);
-    handle_progress(State(control)).await
+    handle_get_progress(State(control)).await
 }
 
-async fn handle_retry(State(control): State<HistoryControl>, caller: Caller, body: Body) -> ApiResult<HistoryProgress> {
+async fn handle_retry_withheld_history(State(control): State<HistoryControl>, caller: Caller, body: Body) -> ApiResult<HistoryProgress> {
     let request: HistoryRetryRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let user = caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
     block_in_place(|| control.history.retry_withheld())?;
     control.action_log.record_action(user, "decide again on withheld history".to_owned(), reason);
-    handle_progress(State(control)).await
+    handle_get_progress(State(control)).await
 }

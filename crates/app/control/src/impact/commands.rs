@@ -21,7 +21,7 @@ pub struct ImpactArguments {
     pub(crate) since: Option<UnixSeconds>,
 }
 
-pub fn run(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
+pub fn show_impact_report(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
     output.print_success(&fetch_impact(client, arguments)?, render_impact)
 }
 

@@ -22,14 +22,14 @@ use self::types::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
 use crate::limits::COUNTED_MAX;
 use crate::log::LogQueryService;
 
-pub(crate) fn routes(logs: LogQueryService) -> Router {
-    Router::new().route("/v1/impact", get(handle_impact)).with_state(logs)
+pub(crate) fn build_router(logs: LogQueryService) -> Router {
+    Router::new().route("/v1/impact", get(handle_report_releases_to_hub)).with_state(logs)
 }
 
 /// Reports what this hub has released to another hub since a given time, for example to assess the damage if that
 /// hub was compromised. The answer comes from the records in this hub's log, including earlier logs (generations)
 /// that were replaced after a loss or fork.
-async fn handle_impact(
+async fn handle_report_releases_to_hub(
     State(logs): State<LogQueryService>,
     Params(query): Params<ImpactQuery>,
 ) -> ApiResult<ImpactResponse> {
@@ -115,7 +115,7 @@ impl ImpactTotals {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
             for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
                 if entry.leaf.kind == LeafKind::Private && entry.leaf.time >= since {
-                    self.add_private_leaf(store, log, index, entry.leaf.time, hub)?;
+                    self.tally_leaf_if_release(store, log, index, entry.leaf.time, hub)?;
                 }
             }
         }
@@ -125,7 +125,7 @@ impl ImpactTotals {
     /// Examines one private log entry (leaf), while adding up what was shared with `hub`. If it records a release,
     /// adds that to the totals; other records are ignored. If its data is missing or damaged, counts it as
     /// unreadable, because it may have been a release.
-    fn add_private_leaf(
+    fn tally_leaf_if_release(
         &mut self,
         store: &Store,
         log: &LogEntry,

@@ -37,7 +37,7 @@ fn parse_hold(text: &str) -> Result<RetainedObject, &'static str> {
     Ok(RetainedObject { object: object.to_owned(), ground: ground.to_owned() })
 }
 
-pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -> CommandResult {
+pub fn run_leave_command(client: &ControlClient, arguments: &LeaveArguments, output: Output) -> CommandResult {
     let confirm = match &arguments.confirm {
         Some(domain) if !arguments.dry_run => domain,
         _ => {

@@ -42,11 +42,11 @@ pub struct DepartureService {
     pub(super) logs: LogQueryService,
 }
 
-pub(crate) fn routes(service: DepartureService) -> Router {
-    Router::new().route("/v1/leaving", get(handle_progress).post(handle_leave)).with_state(service)
+pub(crate) fn build_router(service: DepartureService) -> Router {
+    Router::new().route("/v1/leaving", get(handle_get_progress).post(handle_leave)).with_state(service)
 }
 
-async fn handle_progress(State(control): State<DepartureService>) -> ApiResult<LeavingResponse> {
+async fn handle_get_progress(State(control): State<DepartureService>) -> ApiResult<LeavingResponse> {
     Ok(Json(control.report_progress().await?))
 }
 

@@ -17,7 +17,7 @@ pub enum LegalHoldCommand {
     List,
 }
 
-pub fn run(client: &ControlClient, command: &LegalHoldCommand, output: Output) -> CommandResult {
+pub fn run_legal_hold_command(client: &ControlClient, command: &LegalHoldCommand, output: Output) -> CommandResult {
     let answer: LegalHoldsResponse = match command {
         LegalHoldCommand::Order(order) => client.post(ROUTE, order)?,
         LegalHoldCommand::List => client.get(ROUTE)?,

@@ -16,25 +16,25 @@ use cresset_tasks::block_in_place;
 use self::types::{LegalHoldRequest, LegalHoldResponse, LegalHoldsResponse};
 use crate::withdrawals::{WithdrawalService, parse_uuid};
 
-pub(crate) fn routes(recalls: WithdrawalService) -> Router {
-    Router::new().route("/v1/legal-holds", get(handle_list).post(handle_change)).with_state(recalls)
+pub(crate) fn build_router(recalls: WithdrawalService) -> Router {
+    Router::new().route("/v1/legal-holds", get(handle_list).post(handle_change_hold)).with_state(recalls)
 }
 
 async fn handle_list(State(control): State<WithdrawalService>) -> ApiResult<LegalHoldsResponse> {
     Ok(Json(block_in_place(|| list_active_holds(&control))?))
 }
 
-async fn handle_change(
+async fn handle_change_hold(
     State(control): State<WithdrawalService>,
     caller: Caller,
     body: Body,
 ) -> ApiResult<LegalHoldsResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| apply_request(&control, caller, request))?))
+    Ok(Json(block_in_place(|| place_or_release_hold(&control, caller, request))?))
 }
 
 fn list_active_holds(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceError> {
-    let holds = control.withdrawals.legal_holds()?.into_iter();
+    let holds = control.withdrawals.list_legal_holds()?.into_iter();
     let holds = holds.map(|hold| LegalHoldResponse {
         object: hold.uuid.hyphenated(),
         ground: hold.ground,
@@ -43,7 +43,7 @@ fn list_active_holds(control: &WithdrawalService) -> Result<LegalHoldsResponse, 
     Ok(LegalHoldsResponse { holds: holds.collect() })
 }
 
-fn apply_request(
+fn place_or_release_hold(
     control: &WithdrawalService,
     caller: Caller,
     request: LegalHoldRequest,

@@ -43,7 +43,7 @@ pub struct ListArguments {
     follow: bool,
 }
 
-pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
+pub fn list_or_follow_objects(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     if arguments.follow {
         return follow_changes(client, arguments, output);
     }
@@ -56,7 +56,7 @@ pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) ->
 /// (`after`), the position reached in the hub's list of changes. Runs until the output is closed or a request
 /// fails.
 fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
-    let (mut objects, mut after) = find_starting_point(client, arguments)?;
+    let (mut objects, mut after) = fetch_initial_objects_and_cursor(client, arguments)?;
     let mut lines = if output.json { String::new() } else { render_heading() };
 
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
@@ -92,7 +92,7 @@ fn print_and_flush(text: &str) -> io::Result<()> {
 }
 
 /// Returns the objects to print first, and the cursor from which to follow changes.
-fn find_starting_point(
+fn fetch_initial_objects_and_cursor(
     client: &ControlClient,
     arguments: &ListArguments,
 ) -> Result<(Vec<ListedObject>, String), CommandError> {

@@ -88,7 +88,7 @@ impl TagCandidates {
     }
 }
 
-pub(crate) fn routes(service: ObjectListService) -> Router {
+pub(crate) fn build_router(service: ObjectListService) -> Router {
     Router::new().route("/v1/objects", get(handle_list)).with_state(service)
 }
 
@@ -106,11 +106,11 @@ impl ObjectListService {
         let filter = self.parse_filter(&query)?;
         match (&query.cursor, &query.after, query.wait_s) {
             (None, Some(after), wait_s) => {
-                self.wait_for_newer(&filter, self.parse_cursor(after)?, wait_s.unwrap_or(0)).await
+                self.long_poll_newer_changes(&filter, self.parse_cursor(after)?, wait_s.unwrap_or(0)).await
             }
             (cursor, None, None) => {
                 let cursor = cursor.as_deref().map(|text| self.parse_cursor(text)).transpose()?;
-                cresset_tasks::block_in_place(|| self.list_older(&filter, cursor))
+                cresset_tasks::block_in_place(|| self.list_older_objects(&filter, cursor))
             }
             _ => {
                 Err(ServiceError::usage_error("use `cursor` for older objects, or `after` and `wait_s` for newer ones"))
@@ -119,7 +119,7 @@ impl ObjectListService {
     }
 
     /// Lists the changes after a cursor, and waits up to `wait_s` seconds if there are none yet.
-    async fn wait_for_newer(
+    async fn long_poll_newer_changes(
         &self,
         filter: &ObjectListFilter,
         mut after: Cursor,
@@ -128,7 +128,7 @@ impl ObjectListService {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();
         loop {
-            let page = cresset_tasks::block_in_place(|| self.list_newer(filter, &mut after))?;
+            let page = cresset_tasks::block_in_place(|| self.list_changes_and_advance_cursor(filter, &mut after))?;
             if !page.objects.is_empty() || tokio::time::Instant::now() >= deadline {
                 return Ok(page);
             }
@@ -142,7 +142,7 @@ impl ObjectListService {
     }
 
     /// Lists current versions backwards from a cursor, or from the newest.
-    fn list_older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
+    fn list_older_objects(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.feed_head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
         let mut candidates = TagCandidates(self.find_tag_candidates(filter)?);
@@ -182,7 +182,7 @@ impl ObjectListService {
             }
 
             // Skip what the filter rejects, and what a later change has superseded.
-            let Some(object) = self.describe_change(filter, change)? else { continue };
+            let Some(object) = self.build_entry_if_matching(filter, change)? else { continue };
 
             // The first object that does not fit is where the next response begins.
             if objects.len() == filter.limit {
@@ -196,13 +196,13 @@ impl ObjectListService {
     }
 
     /// Lists the changes after a cursor, and advances the cursor.
-    fn list_newer(&self, filter: &ObjectListFilter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
+    fn list_changes_and_advance_cursor(&self, filter: &ObjectListFilter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {
             let page = self.catalog.changes_after(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
             for change in &page.items {
-                objects.extend(self.describe_change(filter, change)?);
+                objects.extend(self.build_entry_if_matching(filter, change)?);
             }
             *after = page.next;
             more = page.more;
@@ -213,7 +213,7 @@ impl ObjectListService {
 
     /// Converts one change in the hub's history, such as an object being stored or erased, to an entry of `cresset
     /// list`. Returns `None` if the user's filter rejects the change, or a later change supersedes it.
-    fn describe_change(
+    fn build_entry_if_matching(
         &self,
         filter: &ObjectListFilter,
         change: &Change,
@@ -233,7 +233,7 @@ impl ObjectListService {
 
         // The tag filter comes last, because it needs the object's summary from the store.
         let Some(change_kind) = self.classify_if_current(change)? else { return Ok(None) };
-        let summary = if is_stored { self.catalog.summary(record)? } else { None };
+        let summary = if is_stored { self.catalog.load_summary(record)? } else { None };
 
         if is_stored && !self.passes_tag_filter(filter, change, summary.as_ref())? {
             return Ok(None);
@@ -271,7 +271,7 @@ impl ObjectListService {
         if summary.tags.iter().any(|tag| tag.name.trim().to_lowercase() == wanted) {
             return Ok(true);
         }
-        Ok(summary.more_tags && self.is_indexed_under(record, wanted)?)
+        Ok(summary.more_tags && self.is_indexed_under_tag(record, wanted)?)
     }
 
     /// Builds the entry that `cresset list` shows for one change to an object. `summary` supplies the title, tags
@@ -300,7 +300,7 @@ impl ObjectListService {
             own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
             country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
             domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
-            imported_from: self.catalog.import_origin_label(&snapshot, record)?,
+            imported_from: self.catalog.describe_import_origin(&snapshot, record)?,
             tlp: tlp.map(|tlp| tlp.to_string()).unwrap_or_default(),
             format: short_name(&record.format).to_owned(),
             media_type: record.format.clone(),
@@ -329,7 +329,7 @@ impl ObjectListService {
     }
 
     /// Looks a tag up in the index, for an object whose summary does not list all of its tags.
-    fn is_indexed_under(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
+    fn is_indexed_under_tag(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
         let uuid = record.object.uuid;
         let terms = vec![vec![SearchTerm::Tag(tag.to_owned())]];
         let query = cresset_hub::catalog::Query { uuids: uuid..=uuid, terms, ..Default::default() };

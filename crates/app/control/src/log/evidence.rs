@@ -17,13 +17,13 @@ pub struct EvidenceArguments {
     pub(crate) write: Option<PathBuf>,
 }
 
-pub fn run(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
+pub fn show_and_save_evidence(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
     let answer: EvidenceResponse = client.get("/v1/evidence")?;
     output.print(&answer, text::render_evidence);
     if let Some(directory) = &arguments.write {
         std::fs::create_dir_all(directory).map_err(|source| CommandError::file_error(directory, source))?;
         for item in &answer.evidence {
-            let path = directory.join(file_name(item));
+            let path = directory.join(build_evidence_file_name(item));
             let bytes = BASE64.decode(item.file.as_bytes()).unwrap_or_default();
             files::write(&path, &bytes)?;
             eprintln!("wrote {}", path.display());
@@ -33,7 +33,7 @@ pub fn run(client: &ControlClient, arguments: &EvidenceArguments, output: Output
 }
 
 /// A file name made of the origin and sizes, without characters that are special to file systems or shells.
-fn file_name(item: &EvidenceItem) -> String {
+fn build_evidence_file_name(item: &EvidenceItem) -> String {
     let [older, newer] = item.sizes;
     let plain = |character: char| character.is_ascii_alphanumeric() || ".-".contains(character);
     let origin: String = item.origin.chars().map(|one| if plain(one) { one } else { '-' }).collect();
@@ -53,6 +53,6 @@ mod tests {
             sizes: [7, 9],
             file: String::new(),
         };
-        assert_eq!(file_name(&item), "at.hub.example-prov-1-7-9.cbor");
+        assert_eq!(build_evidence_file_name(&item), "at.hub.example-prov-1-7-9.cbor");
     }
 }

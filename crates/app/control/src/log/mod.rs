@@ -45,16 +45,16 @@ pub struct LogQueryService {
     pub(super) log: Arc<LocalLog>,
 }
 
-pub(crate) fn routes(logs: LogQueryService) -> Router {
+pub(crate) fn build_router(logs: LogQueryService) -> Router {
     Router::new()
-        .route("/v1/log", get(handle_entries))
-        .route("/v1/evidence", get(handle_evidence))
+        .route("/v1/log", get(handle_list_entries))
+        .route("/v1/evidence", get(handle_list_fork_evidence))
         .route("/v1/tiles", post(handle_export_tiles))
-        .route("/v1/proof", get(handle_proof))
+        .route("/v1/proof", get(handle_get_inclusion_proof))
         .with_state(logs)
 }
 
-async fn handle_entries(
+async fn handle_list_entries(
     State(control): State<LogQueryService>,
     Params(query): Params<LogQuery>,
 ) -> ApiResult<LogEntriesResponse> {
@@ -66,7 +66,7 @@ async fn handle_entries(
     )?))
 }
 
-async fn handle_evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceResponse> {
+async fn handle_list_fork_evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceResponse> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
     for (log, _, bytes) in control.store.logs.all_evidence()? {
@@ -99,7 +99,7 @@ async fn handle_export_tiles(State(control): State<LogQueryService>, body: Body)
     }))
 }
 
-async fn handle_proof(
+async fn handle_get_inclusion_proof(
     State(control): State<LogQueryService>,
     Params(query): Params<ProofQuery>,
 ) -> ApiResult<ProofResponse> {
@@ -130,7 +130,7 @@ impl LogQueryService {
                 time: entry.leaf.time.0,
                 urgent: entry.leaf.flags.urgent,
                 leaf_hash: entry.leaf.hash().to_string(),
-                summary: self.leaf_summary(log, LeafIndex(index), entry.leaf.kind),
+                summary: self.describe_leaf_record_kind(log, LeafIndex(index), entry.leaf.kind),
             });
         }
 
@@ -140,7 +140,7 @@ impl LogQueryService {
         Ok(LogEntriesResponse { origin: record.origin, log_id: log.to_string(), size, root, note, leaves })
     }
 
-    pub(super) fn leaf_position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
+    pub(super) fn load_leaf_position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
         let head = self.store.logs.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
         LeafPosition {
             state: if head.is_some() { LeafState::Signed } else { LeafState::Pending },
@@ -159,7 +159,7 @@ impl LogQueryService {
         Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
     }
 
-    pub(super) fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
+    pub(super) fn has_valid_inclusion_proof(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
         let Some(head) = self.store.logs.head(log)?.filter(|head| head.head.size.0 > index.0) else {
             return Ok(false);
         };
@@ -169,7 +169,7 @@ impl LogQueryService {
         Ok(proof.is_ok_and(|proof| verify_inclusion(&leaf, index, head.head.size, &proof, &head.head.root).is_ok()))
     }
 
-    fn leaf_summary(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
+    fn describe_leaf_record_kind(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
         let opening = self.store.logs.opening(log, index).ok().flatten()?;
         let record = cresset_protocol::log::kinds::RecordKind::of_share(&opening.share)?;
         Some(if kind == LeafKind::Private { format!("{record:?}") } else { format!("{record:?}, opening held") })

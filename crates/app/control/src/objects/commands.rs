@@ -39,7 +39,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
         client.get_with_query(&path, QueryStringBuilder::from_parameter("wait_s", arguments.wait))?;
 
     if let Some(file) = &arguments.proof {
-        write_proof(client, &answer, file)?;
+        fetch_and_write_proof(client, &answer, file)?;
     }
 
     // A log entry that is not signed yet (`Pending`) has no proof, which is not a sign of damage.
@@ -62,7 +62,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
 }
 
 /// Fetches the proof that an object is in its publisher's log, and writes it to a file.
-fn write_proof(client: &ControlClient, answer: &ObjectResponse, file: &Path) -> Result<(), CommandError> {
+fn fetch_and_write_proof(client: &ControlClient, answer: &ObjectResponse, file: &Path) -> Result<(), CommandError> {
     let leaf = &answer.summary.leaf;
     let index = leaf.index.ok_or(CommandError::Unsigned)?;
     files::write(file, static_log::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())

@@ -21,7 +21,7 @@ use super::types::Conversion;
 
 type RouteState = State<Arc<Catalog>>;
 
-pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
+pub(crate) fn build_router(catalog: Arc<Catalog>) -> Router {
     Router::new().route("/v1/objects/{uuid}/as/{format}", get(handle_convert)).with_state(catalog)
 }
 

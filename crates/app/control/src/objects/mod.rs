@@ -39,7 +39,7 @@ pub struct ObjectQueryService {
     pub(super) logs: LogQueryService,
 }
 
-pub(crate) fn routes(objects: ObjectQueryService) -> Router {
+pub(crate) fn build_router(objects: ObjectQueryService) -> Router {
     Router::new().route("/v1/objects/{uuid}", get(handle_show)).with_state(objects)
 }
 
@@ -48,17 +48,17 @@ async fn handle_show(
     Path(uuid): Path<String>,
     Params(query): Params<ObjectQuery>,
 ) -> ApiResult<ObjectResponse> {
-    Ok(Json(control.load_object(&uuid, query).await?))
+    Ok(Json(control.wait_for_and_load_object(&uuid, query).await?))
 }
 
 impl ObjectQueryService {
     /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
-    pub async fn load_object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
+    pub async fn wait_for_and_load_object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let record = self.wait_for_record(&uuid, version, max_wait).await?;
-        self.describe_object(&record)
+        self.build_object_response(&record)
     }
 
     /// Finds an object's newest record, and waits up to `max_wait` if there is none yet.
@@ -86,7 +86,7 @@ impl ObjectQueryService {
 
     /// Decrypts a stored object for `cresset show`. Returns its content with the evidence of where it came from:
     /// whether it is provably in its publisher's log, and which Member States have confirmed that log entry.
-    fn describe_object(&self, record: &ObjectRecord) -> Result<ObjectResponse, ServiceError> {
+    fn build_object_response(&self, record: &ObjectRecord) -> Result<ObjectResponse, ServiceError> {
         // An object is stored as separately labelled units. Rebuild the document in its own format from them.
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
@@ -104,7 +104,7 @@ impl ObjectQueryService {
             units,
             native,
             anchoring: self.logs.find_witnessing_states(&record.object.log, record.object.index)?,
-            included: self.logs.is_included(&record.object.log, record.object.index)?,
+            included: self.logs.has_valid_inclusion_proof(&record.object.log, record.object.index)?,
 
             // For our own object, name the recipients that have yet to acknowledge delivery.
             queued: if record.origin == self.log.me {
@@ -139,7 +139,7 @@ impl ObjectQueryService {
             tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),
             media_type: record.format.clone(),
             stored_at: record.stored.0,
-            leaf: self.logs.leaf_position(&record.object.log, record.object.index),
+            leaf: self.logs.load_leaf_position(&record.object.log, record.object.index),
         }
     }
 }

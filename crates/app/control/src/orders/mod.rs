@@ -12,7 +12,7 @@ use cresset_api::orders::{EmergencyStopResponse, OperatorActionList, OperatorAct
 
 type RouteState = State<OperatorActionLog>;
 
-pub(crate) fn routes(service: OperatorActionLog) -> Router {
+pub(crate) fn build_router(service: OperatorActionLog) -> Router {
     Router::new()
         .route("/v1/brake", post(handle_emergency_stop))
         .route("/v1/orders", get(handle_list_actions))

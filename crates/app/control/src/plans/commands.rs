@@ -36,7 +36,7 @@ pub enum PlanCommand {
     },
 }
 
-pub fn run(client: &ControlClient, command: &PlanCommand, output: Output) -> CommandResult {
+pub fn show_or_approve_plan(client: &ControlClient, command: &PlanCommand, output: Output) -> CommandResult {
     let (route, plan, documents, options, reason) = match command {
         PlanCommand::Show { plan, file, options } => ("/v1/plans", plan, file, options, None),
         PlanCommand::Approve { plan, file, options, reason } => {

@@ -12,7 +12,7 @@ use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
-pub(crate) fn routes(plans: PlanApprovalService, uploads: UploadLimiter) -> Router {
+pub(crate) fn build_router(plans: PlanApprovalService, uploads: UploadLimiter) -> Router {
     Router::new()
         .route("/v1/plans", post(handle_show))
         .route("/v1/plans/approve", post(handle_approve))

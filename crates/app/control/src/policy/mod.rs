@@ -44,19 +44,19 @@ pub struct PolicyAdminService {
     pub(super) history: Arc<Mutex<Option<PolicyChangeCache>>>,
 }
 
-pub(crate) fn routes(policies: PolicyAdminService) -> Router {
+pub(crate) fn build_router(policies: PolicyAdminService) -> Router {
     Router::new()
-        .route("/v1/policy", get(handle_active_policy).post(handle_adopt))
-        .route("/v1/policy/history", get(handle_history))
+        .route("/v1/policy", get(handle_get_active_policy).post(handle_adopt))
+        .route("/v1/policy/history", get(handle_get_policy_history))
         .route("/v1/policy/rollback", post(handle_rollback))
         .with_state(policies)
 }
 
-async fn handle_active_policy(State(control): State<PolicyAdminService>) -> ApiResult<PolicyResponse> {
-    Ok(Json(control.active_policy()?))
+async fn handle_get_active_policy(State(control): State<PolicyAdminService>) -> ApiResult<PolicyResponse> {
+    Ok(Json(control.load_active_policy()?))
 }
 
-async fn handle_history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
+async fn handle_get_policy_history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
     let orders = control.action_log.list_actions()?.orders;
     let mut changes = run_blocking(move || control.list_changes()).await?;
     for change in &mut changes {
@@ -89,9 +89,9 @@ const ORDER: &str = "policy: ";
 
 impl PolicyAdminService {
     /// Returns the active policy.
-    pub fn active_policy(&self) -> Result<PolicyResponse, ServiceError> {
+    pub fn load_active_policy(&self) -> Result<PolicyResponse, ServiceError> {
         let engine = self.policy.current_engine();
-        let bundles = engine.bundles().iter().map(|digest| describe_bundle(self, digest)).collect::<Result<_, _>>()?;
+        let bundles = engine.bundles().iter().map(|digest| load_bundle_text(self, digest)).collect::<Result<_, _>>()?;
         let fault = self.policy.fault().map(|fault| fault.to_string());
         Ok(PolicyResponse { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
     }
@@ -105,11 +105,11 @@ impl PolicyAdminService {
                 && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
         };
         if !cache.as_ref().is_some_and(is_current) {
-            *cache = Some((engine, policy::history::load_changes(&self.store, &self.log.id)?));
+            *cache = Some((engine, policy::history::load_logged_and_queued_changes(&self.store, &self.log.id)?));
         }
 
         let changes = cache.iter().flat_map(|(_, changes)| changes).map(|change| {
-            let names = change.bundles.iter().map(|digest| Ok(describe_bundle(self, digest)?.bundle));
+            let names = change.bundles.iter().map(|digest| Ok(load_bundle_text(self, digest)?.bundle));
             let bundles = names.collect::<Result<_, ServiceError>>()?;
             Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: None })
         });
@@ -140,7 +140,7 @@ impl PolicyAdminService {
             order: format!("{ORDER}adopt {}", format_bundle_identity(&adopted)),
             by,
         });
-        self.active_policy()
+        self.load_active_policy()
     }
 
     /// Restores the previous national policy bundle.
@@ -160,7 +160,7 @@ impl PolicyAdminService {
         };
         let before = before.map_or_else(|| "none".to_owned(), |before| format_bundle_identity(&before));
         self.action_log.append_to_access_log(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
-        self.active_policy()
+        self.load_active_policy()
     }
 
     /// Stores a consortium policy bundle, and activates it if the roster refers to it.
@@ -182,7 +182,7 @@ impl PolicyAdminService {
         until: UnixSeconds,
     ) -> Result<PolicyResponse, ServiceError> {
         self.action_log.append_to_access_log(OperatorActionRecord { order: format!("first of two words: {what}"), by });
-        Ok(PolicyResponse { second_word_until: Some(until.0), ..self.active_policy()? })
+        Ok(PolicyResponse { second_word_until: Some(until.0), ..self.load_active_policy()? })
     }
 
     fn build_operator_attribution(&self, caller: Caller, reason: String) -> Result<OperatorAttribution, ServiceError> {
@@ -200,7 +200,7 @@ fn to_approval(by: &OperatorAttribution) -> OperatorApproval {
 }
 
 /// The name and text of a bundle, or only its digest if it is no longer stored.
-fn describe_bundle(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
+fn load_bundle_text(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
     let bundle = policy::load_stored_bundle(&control.store, digest)?;
     let title = bundle.as_ref().map(|it| BundleTitle { layer: it.layer, name: it.name.clone(), version: it.version });
     let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();

@@ -26,7 +26,7 @@ use crate::policy::commands::check;
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
 
 /// `configured` is `[publish] unread_text`.
-pub fn run(
+pub fn run_publish_command(
     client: &ControlClient,
     arguments: &PublishArguments,
     configured: Option<UnreadTextAction>,
@@ -79,8 +79,8 @@ fn publish_files(
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
 
     let inputs = inputs::parse_derived_from(&arguments.derived_from)?;
-    if unread::decide_hold_for_review(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
-        documents.hold_lists_with_unread_text();
+    if unread::decide_or_prompt_for_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
+        documents.hold_lists_with_unrecognised_text();
     }
 
     let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_all_or_nothing };
@@ -180,7 +180,7 @@ impl BatchSender<'_> {
     /// must be published together. Any other error ends the sending.
     fn send_batches(&self, batches: Vec<Range<usize>>, report: &mut PublishCommandReport) -> Result<(), CommandError> {
         if self.is_all_or_nothing {
-            return self.send_all_or_nothing(batches, report);
+            return self.validate_then_send_all_batches(batches, report);
         }
         for batch in batches {
             self.send_skipping_rejected_files(batch, report)?;
@@ -196,11 +196,11 @@ impl BatchSender<'_> {
         report: &mut PublishCommandReport,
     ) -> Result<(), CommandError> {
         let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
-        match self.send(batch.clone(), self.arguments.dry_run) {
+        match self.send_batch(batch.clone(), self.arguments.dry_run) {
             Ok(answer) => report.add_batch(answer, self, batch),
 
             // Skipping a file would not help: there is no other, or the files are not to blame.
-            Err(error) if is_only_file || !self.is_fault_of_a_file(&error) => return Err(error),
+            Err(error) if is_only_file || !self.probe_whether_file_caused_error(&error) => return Err(error),
 
             // The rejected file is found. Report it and carry on.
             Err(error) if batch.len() == 1 => {
@@ -224,7 +224,7 @@ impl BatchSender<'_> {
     }
 
     /// Sends batches that must be published together, and stops at the first error.
-    fn send_all_or_nothing(
+    fn validate_then_send_all_batches(
         &self,
         batches: Vec<Range<usize>>,
         report: &mut PublishCommandReport,
@@ -245,7 +245,7 @@ impl BatchSender<'_> {
         Ok(())
     }
 
-    fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
+    fn send_batch(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
         let inputs = self.collect_derivation_inputs(batch.start).map(String::from);
         let query = self
@@ -268,18 +268,18 @@ impl BatchSender<'_> {
         inputs::merge_input_lists(self.inputs.iter().chain(own).cloned())
     }
 
-    /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
+    /// Like [`Self::send_batch`], but on error tries the files individually to name the first rejected one.
     fn send_or_name_rejected_file(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
-        self.send(batch.clone(), dry_run).map_err(|error| self.trace_error_to_file(batch, error))
+        self.send_batch(batch.clone(), dry_run).map_err(|error| self.trace_error_to_file(batch, error))
     }
 
     /// Returns an error that names the batch's rejected file, or else `error` itself.
     fn trace_error_to_file(&self, batch: Range<usize>, error: CommandError) -> CommandError {
         let is_one_derived_file = batch.len() == 1 && self.documents.derivation_inputs(batch.start).is_some();
-        if is_one_derived_file && self.is_fault_of_a_file(&error) {
+        if is_one_derived_file && self.probe_whether_file_caused_error(&error) {
             return self.attribute_error_to_file(batch.start, error);
         }
-        if batch.len() > 1 && self.is_fault_of_a_file(&error) {
+        if batch.len() > 1 && self.probe_whether_file_caused_error(&error) {
             return self.probe_for_first_rejection(batch).unwrap_or(error);
         }
         error
@@ -301,7 +301,7 @@ impl BatchSender<'_> {
         Ok(self.client.upload("/v1/publish", self.build_query(true).with_parameter("media_type", media_type), body)?)
     }
 
-    fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
+    fn probe_whether_file_caused_error(&self, error: &CommandError) -> bool {
         let is_refusal =
             matches!(error, CommandError::Client(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Refused);
         is_refusal && self.send_dry_run(PROBE.to_vec(), None).is_ok()

@@ -24,7 +24,7 @@ pub struct HeldPublishService {
     pub(crate) action_log: OperatorActionLog,
 }
 
-pub(crate) fn routes(service: HeldPublishService) -> Router {
+pub(crate) fn build_router(service: HeldPublishService) -> Router {
     Router::new().route("/v1/holds", get(handle_list)).route("/v1/holds/undo", post(handle_cancel)).with_state(service)
 }
 
@@ -65,7 +65,7 @@ impl HeldPublishService {
         Ok(answer)
     }
 
-    pub(crate) fn held_publish_warning(&self) -> Option<String> {
+    pub(crate) fn describe_unsent_publishes(&self) -> Option<String> {
         match hold::list(&self.publisher) {
             Ok(holds) => {
                 let refused = holds.iter().filter(|(_, held)| held.refused.is_some()).count();

@@ -43,7 +43,7 @@ pub struct PublishService {
 
 type RouteState = State<PublishService>;
 
-pub(crate) fn routes(publishing: PublishService) -> Router {
+pub(crate) fn build_router(publishing: PublishService) -> Router {
     Router::new()
         .route("/v1/publish", post(handle_publish))
         .route("/v1/publish/confirm", post(handle_confirm_withdrawals))
@@ -98,7 +98,7 @@ async fn handle_reassess(State(control): RouteState, caller: Caller, body: Body)
             let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
             control.action_log.record_action(uid, format!("reassess {named}"), String::new());
         }
-        control.publisher.reassess_markings(uid, (!all).then_some(uuids), dry_run)
+        control.publisher.reassess_markings_and_republish(uid, (!all).then_some(uuids), dry_run)
     });
     Ok(Json(result?))
 }

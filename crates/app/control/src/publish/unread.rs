@@ -8,10 +8,10 @@ use cresset_hub::text::escape_untrusted;
 use crate::documents::ValidatedFile;
 
 /// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
-pub(crate) fn decide_hold_for_review(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
+pub(crate) fn decide_or_prompt_for_hold(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = || dry_run || prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
-    files.iter().any(ValidatedFile::has_unread_text) && decide_whether_to_hold(mode, is_terminal, agrees)
+    files.iter().any(ValidatedFile::has_unrecognised_text) && decide_whether_to_hold(mode, is_terminal, agrees)
 }
 
 fn decide_whether_to_hold(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
@@ -23,7 +23,7 @@ fn decide_whether_to_hold(mode: Option<UnreadTextAction>, is_terminal: bool, agr
 
 fn prompt_to_publish(files: &[ValidatedFile], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
     writeln!(output, "The hub does not understand this text. It is not shared, but it may restrict the values.")?;
-    for file in files.iter().filter(|file| file.has_unread_text()) {
+    for file in files.iter().filter(|file| file.has_unrecognised_text()) {
         let Some(layout) = &file.layout else { continue };
         writeln!(output, "\n{}", escape_untrusted(&file.path.to_string_lossy()))?;
         for line in &layout.unread {
@@ -74,7 +74,7 @@ mod tests {
             assert_eq!(lists.map(|(_, line)| shown.contains(line)), [true, true, false]);
             assert_eq!(shown.matches("[y/N]").count(), 1);
         }
-        documents.hold_lists_with_unread_text();
+        documents.hold_lists_with_unrecognised_text();
         let body = |at: usize| String::from_utf8(documents.append_batch(Vec::new(), at..at + 1).unwrap()).unwrap();
         assert_eq!([0, 1, 2].map(|at| body(at).contains("tlp:unreadable")), [true, true, false]);
     }

@@ -16,13 +16,13 @@ pub enum GateCommand {
     Open(GateRequest),
 }
 
-pub fn open_gate(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
+pub fn approve_signing_override(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
     let answer: GateResponse = client.post("/v1/gate", request)?;
-    output.print(&answer, render_gate);
+    output.print(&answer, render_override_approvals);
     Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
 }
 
-fn render_gate(answer: &GateResponse) -> String {
+fn render_override_approvals(answer: &GateResponse) -> String {
     let approvals = answer
         .words
         .iter()

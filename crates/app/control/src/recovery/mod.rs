@@ -23,24 +23,24 @@ use data_encoding::HEXLOWER;
 use self::types::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
 use crate::log::LogQueryService;
 
-pub(crate) fn routes(logs: LogQueryService, lifecycle: Arc<LifecycleService>) -> Router {
+pub(crate) fn build_router(logs: LogQueryService, lifecycle: Arc<LifecycleService>) -> Router {
     Router::new()
-        .route("/v1/gate", post(handle_open_gate))
+        .route("/v1/gate", post(handle_approve_signing_override))
         .with_state(logs)
-        .route("/v1/generation", post(handle_next_generation))
+        .route("/v1/generation", post(handle_request_next_generation))
         .with_state(lifecycle)
 }
 
 /// Records one operator's approval to override the start-up check. Signing starts after two approvals.
-async fn handle_open_gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -> ApiResult<GateResponse> {
+async fn handle_approve_signing_override(State(logs): State<LogQueryService>, caller: Caller, body: Body) -> ApiResult<GateResponse> {
     let LogQueryService { log, store } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
-    check_gate_can_open(&log)?;
+    check_signing_override_allowed(&log)?;
 
     let reason = validate_operator_reason(request.reason)?;
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let answer = record_gate_approval(&log, approval);
+    let answer = record_override_approval(&log, approval);
 
     // Store the approvals first, so that the gate never opens without a record.
     let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
@@ -53,7 +53,7 @@ async fn handle_open_gate(State(logs): State<LogQueryService>, caller: Caller, b
 }
 
 /// Refuses an override that would fork the log, or that is not needed.
-fn check_gate_can_open(log: &LocalLog) -> Result<(), ServiceError> {
+fn check_signing_override_allowed(log: &LocalLog) -> Result<(), ServiceError> {
     let can_open = matches!(log.state.status(), LogStatus::Writer | LogStatus::Unaccounted { .. });
     if !can_open || log.writer.status().halted {
         return Err(ServiceError::usage_error(format!(
@@ -68,7 +68,7 @@ fn check_gate_can_open(log: &LocalLog) -> Result<(), ServiceError> {
 }
 
 /// Counts an approval, and says whether it is the second one, which opens the gate.
-fn record_gate_approval(log: &LocalLog, approval: OperatorApproval) -> GateResponse {
+fn record_override_approval(log: &LocalLog, approval: OperatorApproval) -> GateResponse {
     let current = to_attribution(&approval);
     match log.state.gate_approvals.record_approval(approval) {
         TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
@@ -82,7 +82,7 @@ fn to_attribution(approval: &OperatorApproval) -> OperatorAttribution {
     OperatorAttribution { uid: approval.uid, reason: approval.reason.clone(), at: approval.at.0 }
 }
 
-async fn handle_next_generation(
+async fn handle_request_next_generation(
     State(lifecycle): State<Arc<LifecycleService>>,
     body: Body,
 ) -> ApiResult<GenerationResponse> {

@@ -40,7 +40,7 @@ pub struct RenewArguments {
     pub(crate) out: Option<PathBuf>,
 }
 
-pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -> CommandResult {
+pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, output: Output) -> CommandResult {
     let keys = if arguments.certificate_only { Vec::new() } else { arguments.keys.clone() };
     if keys.contains(&KeyKind::Encryption) && arguments.recovery_out.is_none() {
         return Err(CommandError::RecoveryOutMissing);

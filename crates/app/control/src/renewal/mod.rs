@@ -22,12 +22,12 @@ use data_encoding::HEXLOWER;
 
 use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
-pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Router {
+pub(crate) fn build_router(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Router {
     Router::new()
         .route("/v1/crl", post(handle_import_crl))
         .with_state(log)
-        .route("/v1/welcome", post(handle_welcome))
-        .route("/v1/renewal", post(handle_renewal))
+        .route("/v1/welcome", post(handle_import_welcome_bundle))
+        .route("/v1/renewal", post(handle_prepare_renewal))
         .with_state(lifecycle)
 }
 
@@ -44,13 +44,13 @@ async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiR
     }))
 }
 
-async fn handle_welcome(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
+async fn handle_import_welcome_bundle(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
     let bundle = read_body_within_limit(body, PACKET_BYTES_MAX).await?;
     Ok(Json(run_blocking(move || finish::adopt_welcome(&lifecycle, &bundle)).await?))
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
-async fn handle_renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
+async fn handle_prepare_renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
     let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| request.keys.contains(&kind);
     let options = RenewalOptions {

@@ -69,7 +69,7 @@ impl ReviewService {
 
         // The release records what was overridden by hand, and by whom.
         let version = choose_version(format, &native, version)?;
-        let parameters = add_overrides(parameters, own, version, options, request.false_alarm, uid);
+        let parameters = merge_overrides_into_parameters(parameters, own, version, options, request.false_alarm, uid);
         let published = self.save_answers_and_release(&answers, native, parameters, caller).await?;
         self.record_review_action(uid, reason, &describe_answer(&request), &case);
 
@@ -148,7 +148,7 @@ impl ReviewService {
             return Ok((unchanged, MarkingAnswers::default()));
         };
 
-        let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
+        let parsed = publish::parse_single_object_with_warnings(&self.publisher, format, &native)?;
         let applied = review::apply_answer(&self.review, format, case, (&native, &parsed), answer)?;
         let markings = MarkingAnswers::from_correction(&applied.corrected.native, &parsed.warnings);
         Ok((applied, markings))
@@ -190,7 +190,7 @@ fn describe_source_corrections(correction: String, options: IntakeOptions) -> St
 /// release record. An override is, for example, a sharing label that a person chose in place of the document's own.
 /// Merges the overrides of the reviewer's answer (`options`) with those of the original publish (`case`), and files
 /// them under the `version` that will be published.
-fn add_overrides(
+fn merge_overrides_into_parameters(
     mut parameters: PublishParameters,
     case: &LocalReviewCase,
     version: ObjectVersion,

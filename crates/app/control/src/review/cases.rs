@@ -51,7 +51,7 @@ impl ReviewService {
             ReviewQueueCase::Own(own) => {
                 let native = self.load_document(number)?;
                 let format = self.publisher.find_format(own.order.media_type.as_deref());
-                let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
+                let parsed = publish::parse_single_object_with_warnings(&self.publisher, format, &native)?;
                 ReviewCaseDetails {
                     units: list_questioned_units(format.schema(), own, &parsed.object),
                     advice: suggest_actions_for_own_case(format, id, own, &parsed, &native),
@@ -81,7 +81,7 @@ impl ReviewService {
                 review::mark_reviewed(&self.review, &own.uuid, own.version)?;
                 self.store.queues.remove(Queue::Review, &[number])?;
             }
-            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => return Err(Self::unanswered_case_error(id)),
+            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => return Err(Self::build_unanswered_case_error(id)),
         }
 
         let verb = if decision == HeldObjectDecision::Admit { "release" } else { "drop" };
@@ -90,7 +90,7 @@ impl ReviewService {
     }
 
     /// The error for an attempt to release one of this hub's own objects without answering its questions.
-    fn unanswered_case_error(id: u64) -> ServiceError {
+    fn build_unanswered_case_error(id: u64) -> ServiceError {
         ServiceError::usage_error("this hub's own objects are released by answering their open questions")
             .with_hint(format!("`cresset review show {id}` lists the open questions"))
     }
@@ -102,7 +102,7 @@ impl ReviewService {
         Ok(HeldContentResponse { sources: summarise_by_source(&Vec::from_iter(own)) })
     }
 
-    pub(crate) fn review_warning(&self) -> Option<String> {
+    pub(crate) fn describe_overdue_reviews(&self) -> Option<String> {
         match review::count_backlog(&self.review) {
             Ok(review::ReviewBacklog { overdue: 0, .. }) => None,
             Ok(review::ReviewBacklog { overdue, received, own, .. }) => Some(format!(
@@ -114,7 +114,7 @@ impl ReviewService {
     }
 
     /// Counts the received objects that were not admitted, by reason. Zero counts are omitted.
-    pub fn count_not_admitted(&self) -> std::collections::BTreeMap<String, u64> {
+    pub fn count_unadmitted_by_reason(&self) -> std::collections::BTreeMap<String, u64> {
         let counts = self.ingest.not_accepted.counts_by_code().into_iter().filter(|(_, count)| *count > 0);
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
     }

@@ -34,7 +34,7 @@ pub struct ReviewAnswerArguments {
     pub(crate) out: Option<PathBuf>,
 }
 
-pub fn run(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
+pub fn run_review_command(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
     let (request, consequence) = match command {
         ReviewCommand::List => return output.print_success(&client.get("/v1/review")?, text::render_list),
         ReviewCommand::Show { id } => {

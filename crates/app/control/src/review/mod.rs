@@ -36,12 +36,12 @@ pub struct ReviewService {
     pub(super) action_log: OperatorActionLog,
 }
 
-pub(crate) fn routes(reviews: ReviewService) -> Router {
+pub(crate) fn build_router(reviews: ReviewService) -> Router {
     Router::new()
-        .route("/v1/review", get(handle_list).post(handle_decision))
+        .route("/v1/review", get(handle_list).post(handle_decide_case))
         .route("/v1/review/{id}", get(handle_show))
         .route("/v1/review/answer", post(handle_answer))
-        .route("/v1/held", get(handle_held_content))
+        .route("/v1/held", get(handle_summarise_held_content))
         .with_state(reviews)
 }
 
@@ -53,7 +53,7 @@ async fn handle_show(State(control): State<ReviewService>, Path(id): Path<u64>) 
     Ok(Json(control.load_case(id)?))
 }
 
-async fn handle_decision(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
+async fn handle_decide_case(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, request))?))
 }
@@ -62,6 +62,6 @@ async fn handle_answer(State(control): State<ReviewService>, caller: Caller, bod
     Ok(Json(control.answer_case(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-async fn handle_held_content(State(control): State<ReviewService>) -> ApiResult<HeldContentResponse> {
+async fn handle_summarise_held_content(State(control): State<ReviewService>) -> ApiResult<HeldContentResponse> {
     Ok(Json(control.summarise_held_content()?))
 }

@@ -22,7 +22,7 @@ pub enum RosterCommand {
     Consent(RosterConsentArguments),
 }
 
-pub fn import(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
+pub fn import_officer_file(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read_file_or_stdin(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
     output.print_success(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::render_import)
 }

@@ -28,7 +28,7 @@ use data_encoding::HEXLOWER;
 use super::types::{ConsentQuery, ConsentResponse, LoggedConsent};
 use crate::log::LogQueryService;
 
-pub(crate) fn routes(logs: LogQueryService) -> Router {
+pub(crate) fn build_router(logs: LogQueryService) -> Router {
     Router::new().route("/v1/roster/consent", post(handle_consent)).with_state(logs)
 }
 

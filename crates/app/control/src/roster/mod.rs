@@ -32,7 +32,7 @@ pub struct RosterImportService {
     pub(super) policies: PolicyAdminService,
 }
 
-pub(crate) fn routes(rosters: RosterImportService) -> Router {
+pub(crate) fn build_router(rosters: RosterImportService) -> Router {
     Router::new().route("/v1/roster", post(handle_import)).with_state(rosters)
 }
 
@@ -44,7 +44,7 @@ async fn handle_import(State(control): State<RosterImportService>, body: Body) -
 
 impl RosterImportService {
     /// Accepts the rosters in a packet, and returns its policy bundle if the roster in force names that.
-    fn accept_packet(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
+    fn apply_rosters_and_extract_policy(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
         let refuse = |reason: &str| {
             ServiceError::integrity_error(reason).with_hint("ask for the packet of the officer who signs last")
         };
@@ -70,7 +70,7 @@ impl RosterImportService {
         &self,
         bytes: Vec<u8>,
     ) -> Result<RosterImportResponse, ServiceError> {
-        let policy = match self.accept_file(&bytes)? {
+        let policy = match self.apply_file_and_extract_policy(&bytes)? {
             Some(bundle) => Some(self.policies.import_policy(bundle).await?),
             None => None,
         };
@@ -85,7 +85,7 @@ impl RosterImportService {
     }
 
     /// Accepts the rosters or the suspension in a file, and returns its policy bundle, if it has one.
-    fn accept_file(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
+    fn apply_file_and_extract_policy(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
         let membership = &self.log.membership;
         let now = self.log.now();
 
@@ -99,7 +99,7 @@ impl RosterImportService {
         }
         if Packet::has_header(bytes) {
             // A packet holds rosters, and may hold the policy bundle that they name.
-            return self.accept_packet(bytes);
+            return self.apply_rosters_and_extract_policy(bytes);
         }
 
         let file = RosterFile::from_bytes(bytes).map_err(ServiceError::integrity_error)?;

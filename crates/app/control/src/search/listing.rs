@@ -38,13 +38,13 @@ pub struct BlockListExplainer {
     pub block_lists: Arc<BlockLists>,
 }
 
-pub(crate) fn routes(listing: BlockListExplainer) -> Router {
+pub(crate) fn build_router(listing: BlockListExplainer) -> Router {
     Router::new().route("/v1/search/explain", post(handle_explain)).with_state(listing)
 }
 
 async fn handle_explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
     let request: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| control.explain(request))?))
+    Ok(Json(cresset_tasks::block_in_place(|| control.explain_listing_of_values(request))?))
 }
 
 /// A stored object's indicators, and which of them an account's block lists may include.
@@ -67,7 +67,7 @@ impl BlockListExplainer {
     /// Answers "why is this address blocked, or why not?". For each value in the request, finds the reports that
     /// mention it, and says for each whether it puts the value in an account's block lists (the lists that
     /// firewalls download). Blocks the thread.
-    pub fn explain(&self, request: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
+    pub fn explain_listing_of_values(&self, request: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
         if request.min_score > SCORE_MAX {
             return Err(ServiceError::usage_error(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
@@ -81,7 +81,7 @@ impl BlockListExplainer {
 
         // Find the objects that contain the values. The guard is the allowlist of known harmless values.
         let found = self.search.search(ValueSearchRequest { values: request.values, limit: request.limit })?.values;
-        let guard = self.context.publisher.benign().current_guard();
+        let guard = self.context.publisher.benign().get_or_rebuild_guard();
 
         // Read with the same permissions as the account's block lists, which go to machines and carry no labels.
         let request_lifetime = Arc::new(());
@@ -92,7 +92,7 @@ impl BlockListExplainer {
 
         // Start with what is known about each value itself: whether it is protected as benign.
         let mut explanations: Vec<_> = found.iter().map(|sought| Self::start_explanation(sought, &guard)).collect();
-        self.explain_reports(&reader, &assessor, &found, &mut explanations)?;
+        self.add_verdicts_for_all_objects(&reader, &assessor, &found, &mut explanations)?;
         Ok(BlockListExplainResponse { explanations })
     }
 
@@ -108,7 +108,7 @@ impl BlockListExplainer {
     }
 
     /// Adds a verdict on each report of each value. `found` and `explanations` list the values in the same order.
-    fn explain_reports(
+    fn add_verdicts_for_all_objects(
         &self,
         reader: &Reader<'_>,
         assessor: &IndicatorAssessor<'_>,
@@ -116,7 +116,7 @@ impl BlockListExplainer {
         explanations: &mut [BlockListExplanation],
     ) -> Result<(), ServiceError> {
         for ((country, uuid), indices) in group_values_by_object(found) {
-            let Some(object) = self.examine_object(reader, uuid)? else { continue };
+            let Some(object) = self.load_indicators_with_visibility(reader, uuid)? else { continue };
             for index in indices {
                 let Some(explanation) = explanations.get_mut(index) else { continue };
                 self.add_verdicts(explanation, assessor, &object, country, uuid)?;
@@ -157,7 +157,7 @@ impl BlockListExplainer {
         Ok(())
     }
 
-    fn examine_object(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
+    fn load_indicators_with_visibility(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
         let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
         let Some(whole) = self.search.catalog.open_if_readable(&handle.object)? else { return Ok(None) };
@@ -169,7 +169,7 @@ impl BlockListExplainer {
         Ok(Some(ExaminedObject {
             indicators: indicators(schema, &whole).collect(),
             served: served(reader)?,
-            served_without_pap: served(&reader.without_pap())?,
+            served_without_pap: served(&reader.ignoring_pap())?,
             handle,
         }))
     }
@@ -217,7 +217,7 @@ impl BlockListExplainer {
         object: &ExaminedObject,
         value: &Observable,
     ) -> Result<Option<String>, ServiceError> {
-        let obstacle = match self.block_lists.listing_status(&object.handle.object.uuid, &value.to_string())? {
+        let obstacle = match self.block_lists.look_up_listing_status(&object.handle.object.uuid, &value.to_string())? {
             ListingStatus::Listed => return Ok(None),
             ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
             ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",

@@ -15,7 +15,7 @@ use axum::{Json, Router};
 use cresset_analysis::{MESSAGE_TITLE, ObservedPeriod};
 use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_hub::access::{AccessService, ObjectTimes};
-use cresset_hub::catalog::{CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, title};
+use cresset_hub::catalog::{CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, extract_short_title};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::policy::PolicyService;
@@ -47,7 +47,7 @@ pub struct ValueSearchService {
 
 type RouteState = State<ValueSearchService>;
 
-pub(crate) fn routes(service: ValueSearchService) -> Router {
+pub(crate) fn build_router(service: ValueSearchService) -> Router {
     Router::new().route("/v1/search", get(handle_search_one).post(handle_search_many)).with_state(service)
 }
 
@@ -130,7 +130,7 @@ impl ValueSearchService {
     ) -> Result<ValueSearchResult, ServiceError> {
         let (objects, non_exercise_records) = self.describe_matches(snapshot, matches.results)?;
         let kind = sought.kind().to_owned();
-        let reported_by = reporting_hubs(&objects);
+        let reported_by = list_reporting_hub_countries(&objects);
 
         // Telling copies apart opens whole objects, which a search for many values must avoid.
         let is_compared = is_only_value && reported_by.len() > 1;
@@ -163,7 +163,7 @@ impl ValueSearchService {
         let mut objects = Vec::with_capacity(results.len());
         let mut non_exercise_records = Vec::new();
         for (record, content) in results {
-            let object = self.describe_match(snapshot, &record, content)?;
+            let object = self.build_found_object(snapshot, &record, content)?;
             if !object.exercise {
                 non_exercise_records.push(record);
             }
@@ -184,7 +184,7 @@ impl ValueSearchService {
 
         let schema = self.catalog.formats.schema(&record.format);
         let is_message = record.format == MESSAGE_MEDIA_TYPE;
-        let title = if is_message { MESSAGE_TITLE.to_owned() } else { title(schema, part.view.units()) };
+        let title = if is_message { MESSAGE_TITLE.to_owned() } else { extract_short_title(schema, part.view.units()) };
         let units_by_value = find_matching_units(schema, &part, matcher);
         let exercise = self.is_exercise(record, &part)?;
 
@@ -199,7 +199,7 @@ impl ValueSearchService {
     fn is_exercise(&self, record: &ObjectRecord, part: &PartialView) -> Result<bool, StoreError> {
         Ok(if part.positions.is_some() {
             // Only some units were opened, so the summary must answer for the whole object.
-            let summary = self.catalog.summary(record)?;
+            let summary = self.catalog.load_summary(record)?;
             summary.is_some_and(|summary| summary.classes.iter().any(|class| class.exercise))
         } else {
             part.view.units().markings().any(|marking| marking.exercise)
@@ -207,7 +207,7 @@ impl ValueSearchService {
     }
 
     /// Adds an object's origin, dates and place in the log to a match.
-    fn describe_match(
+    fn build_found_object(
         &self,
         snapshot: &MembershipSnapshot,
         record: &ObjectRecord,
@@ -215,7 +215,7 @@ impl ValueSearchService {
     ) -> Result<FoundObject, ServiceError> {
         let anchoring = self.objects.logs.find_witnessing_states(&record.object.log, record.object.index)?;
         let summary = self.objects.summarise_record(record);
-        let imported_from = self.catalog.import_origin_label(snapshot, record)?;
+        let imported_from = self.catalog.describe_import_origin(snapshot, record)?;
         let times = ObjectTimes::new(self.catalog.load_stated_dates(record)?, record.stored.0);
 
         Ok(FoundObject {
@@ -245,7 +245,7 @@ impl ValueSearchService {
 }
 
 /// The country of each reporting hub, sorted. Exercise data is ignored.
-fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
+fn list_reporting_hub_countries(objects: &[FoundObject]) -> Vec<String> {
     let real = objects.iter().filter(|found| !found.exercise);
     let hubs = BTreeSet::from_iter(real.map(|found| (&found.summary.country, found.hub)));
     hubs.into_iter().map(|(country, _)| country.clone()).collect()

@@ -49,7 +49,7 @@ fn render_value_details(value: &ValueSearchResult) -> String {
     let hubs = match value.reported_by.as_slice() {
         [] | [_] => String::new(),
         hubs => {
-            let sources = value.sources.map(|sources| SourceGroups::describe(sources, hubs.len()));
+            let sources = value.sources.map(|sources| SourceGroups::describe_counts(sources, hubs.len()));
             let sources = sources.unwrap_or_else(|| format!("{} hubs", hubs.len()));
             format!(", reported by {sources} ({})", escape_untrusted(&hubs.join(", ")))
         }

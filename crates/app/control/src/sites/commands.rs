@@ -49,7 +49,7 @@ pub struct PeerSitesArguments {
     reason: String,
 }
 
-pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> CommandResult {
+pub fn run_sites_command(client: &ControlClient, command: &SitesCommand, output: Output) -> CommandResult {
     let (action, hub, sites, reason) = match command {
         SitesCommand::Declare(own) => (SitesAction::Declare, None, &own.sites, &own.reason),
         SitesCommand::Retract(own) => (SitesAction::Retract, None, &own.sites, &own.reason),
@@ -58,19 +58,19 @@ pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> Co
         SitesCommand::List { hub } => {
             return output.print_success(
                 &client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("hub", hub.as_ref()))?,
-                render,
+                render_declared_sites,
             );
         }
     };
     let request = SitesRequest { order: action, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
-    output.print_success(&client.post(ROUTE, &request)?, render)
+    output.print_success(&client.post(ROUTE, &request)?, render_declared_sites)
 }
 
-fn render(response: &SitesResponse) -> String {
+fn render_declared_sites(response: &SitesResponse) -> String {
     if response.hubs.is_empty() {
         return "No sites are declared or refused. The built-in sites of the member states are kept out of block lists.\n".to_owned();
     }
-    let hubs = Vec::from_iter(response.hubs.iter().map(render_hub)).join("\n");
+    let hubs = Vec::from_iter(response.hubs.iter().map(render_hub_sites)).join("\n");
     match response.recipients {
         None => hubs,
         Some(0) => format!("{hubs}No other hub gets the declaration: none is active, or policy withholds it.\n"),
@@ -79,7 +79,7 @@ fn render(response: &SitesResponse) -> String {
     }
 }
 
-fn render_hub(hub: &HubSites) -> String {
+fn render_hub_sites(hub: &HubSites) -> String {
     let mut text = format!("{} {}: {}\n", hub.country, hub.hub, hub.status.label());
     if let Some((object, stored)) = hub.object.as_ref().zip(hub.stored) {
         text.push_str(&format!("  Declaration {object}, stored {}\n", format_utc_time(stored)));

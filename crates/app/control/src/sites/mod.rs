@@ -21,7 +21,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_tasks::block_in_place;
 
 use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
-use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, build_entry_options};
+use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, resolve_uid_and_entry_options};
 
 /// Manages the sites that hubs declare as benign.
 #[derive(Clone)]
@@ -32,8 +32,8 @@ pub struct DeclaredSites {
     pub(super) action_log: OperatorActionLog,
 }
 
-pub(crate) fn routes(sites: DeclaredSites) -> Router {
-    Router::new().route("/v1/sites", get(handle_list).post(handle_change)).with_state(sites)
+pub(crate) fn build_router(sites: DeclaredSites) -> Router {
+    Router::new().route("/v1/sites", get(handle_list).post(handle_change_sites)).with_state(sites)
 }
 
 async fn handle_list(
@@ -44,23 +44,23 @@ async fn handle_list(
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 
-async fn handle_change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> ApiResult<SitesResponse> {
+async fn handle_change_sites(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> ApiResult<SitesResponse> {
     let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.apply_change(caller, request))?))
+    Ok(Json(block_in_place(|| control.apply_and_record_change(caller, request))?))
 }
 
 impl DeclaredSites {
     /// The declarations and refusals of all hubs, or of one.
     pub fn list(&self, only: Option<&HubEntry>) -> Vec<HubSites> {
-        let mut hubs = self.benign.declared_sites();
+        let mut hubs = self.benign.list_declared_sites();
         hubs.retain(|sites| only.is_none_or(|hub| hub.domain == sites.hub));
         hubs
     }
 
     /// Applies a request and records the operator who made it. Blocks the thread.
-    pub fn apply_change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
+    pub fn apply_and_record_change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
         let SitesRequest { order: action, hub, sites, reason } = request;
-        let (uid, options) = build_entry_options(caller, reason, None)?;
+        let (uid, options) = resolve_uid_and_entry_options(caller, reason, None)?;
         let hub = self.find_hub(&hub.unwrap_or_else(|| self.log.me.to_string()))?;
         self.check_action_applies(&action, &hub)?;
 

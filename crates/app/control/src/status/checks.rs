@@ -43,7 +43,7 @@ pub fn check_connections(peers: &[PeerResponse]) -> Vec<Finding> {
         let remedy = "nothing is sent or received: check this hub's firewall, proxy, certificate and clock";
         findings.push(Finding::fail(CHECK, "no other hub is connected", remedy));
     }
-    findings.extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, describe_absence(peer)?, CALL))));
+    findings.extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, describe_disconnected_peer(peer)?, CALL))));
     if findings.is_empty() {
         findings.push(Finding::ok(CHECK, format!("{0} of {0} connected", active.len())));
     }
@@ -51,7 +51,7 @@ pub fn check_connections(peers: &[PeerResponse]) -> Vec<Finding> {
 }
 
 /// Says that an active hub has no full session, and why.
-pub(super) fn describe_absence(peer: &PeerResponse) -> Option<String> {
+pub(super) fn describe_disconnected_peer(peer: &PeerResponse) -> Option<String> {
     if peer.connection == PeerConnectionState::Connected {
         return None;
     }
@@ -101,7 +101,7 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     // The clocks disagree, so take a vote. This hub votes too, with an offset of 0 from itself.
     offsets.push(0);
     let voters = connected.len() + 1;
-    find_wrong_clock(&offsets, voters, &deviations.join(", "))
+    diagnose_clock_skew_by_majority(&offsets, voters, &deviations.join(", "))
 }
 
 /// Says how far a peer's clock is from ours, if that is known and outside the tolerance.
@@ -114,7 +114,7 @@ fn describe_clock_deviation(peer: &PeerResponse, now: UnixSeconds) -> Option<Str
 }
 
 /// Decides by majority whose clock is wrong. `offsets` are in seconds from this hub's clock.
-fn find_wrong_clock(offsets: &[i64], voters: usize, deviations: &str) -> Finding {
+fn diagnose_clock_skew_by_majority(offsets: &[i64], voters: usize, deviations: &str) -> Finding {
     if majority_agrees_with_offset(0, offsets, voters) {
         return Finding::warn(CLOCK_CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
     }
@@ -200,7 +200,7 @@ mod tests {
         let inbound = PeerResponse { connection: PeerConnectionState::Connected, ..away("EE") };
         assert_eq!(verdicts(&[left, inbound]), [Verdict::Ok]);
         assert_eq!(
-            describe_absence(&away("LU")).unwrap(),
+            describe_disconnected_peer(&away("LU")).unwrap(),
             "LU hub.example is not connected: hub.example:7443, last tried 2026-09-21T14:13:20Z: refused"
         );
     }

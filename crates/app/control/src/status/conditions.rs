@@ -31,7 +31,7 @@ pub struct HubConditions {
 impl ConditionSource for HubConditions {
     fn list_conditions(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(match topic {
-            NotificationTopic::Reviews => Vec::from_iter(self.overdue_review_condition()?),
+            NotificationTopic::Reviews => Vec::from_iter(self.build_overdue_review_reminder()?),
             NotificationTopic::Expiry => self.collect_expiry_conditions(),
             NotificationTopic::Peers => self.collect_peer_conditions(),
             _ => Vec::new(),
@@ -41,7 +41,7 @@ impl ConditionSource for HubConditions {
 
 impl HubConditions {
     /// A reminder for each day on which reviews are overdue.
-    fn overdue_review_condition(&self) -> Result<Option<HubCondition>, ServiceError> {
+    fn build_overdue_review_reminder(&self) -> Result<Option<HubCondition>, ServiceError> {
         let overdue = cresset_hub::review::count_backlog(&self.status.review)?.overdue;
         let text = format!("Overdue review items: {overdue}. Run: cresset review list");
         Ok((overdue > 0).then(|| HubCondition {
@@ -54,14 +54,14 @@ impl HubConditions {
     fn collect_expiry_conditions(&self) -> Vec<HubCondition> {
         let now = self.status.log.now();
         let mut all =
-            Vec::from_iter(self.status.collect_deadlines().iter().map(|deadline| deadline_reminder(deadline, now)));
+            Vec::from_iter(self.status.collect_deadlines().iter().map(|deadline| build_deadline_reminder(deadline, now)));
         let mut by_end = BTreeMap::<UnixSeconds, Vec<AccountId>>::new();
         for account in self.accounts.snapshot().all().filter(|account| account.is_enabled()) {
             if let Some(end) = account.keys.iter().map(|key| key.expires).max() {
                 by_end.entry(end).or_default().push(account.id);
             }
         }
-        all.extend(by_end.iter().flat_map(|(end, accounts)| key_expiry_reminders(accounts, *end, now)));
+        all.extend(by_end.iter().flat_map(|(end, accounts)| build_key_expiry_reminders(accounts, *end, now)));
         all.into_iter().flatten().collect()
     }
 
@@ -70,7 +70,7 @@ impl HubConditions {
         let away = peers.peers.iter().filter_map(|peer| {
             Some((
                 peer.hub.clone(),
-                format!("{}. For its duty officer, run: cresset contacts", checks::describe_absence(peer)?),
+                format!("{}. For its duty officer, run: cresset contacts", checks::describe_disconnected_peer(peer)?),
             ))
         });
         let clock = peers.clock_warning.clone().map(|text| ("clock".to_owned(), text));
@@ -79,24 +79,24 @@ impl HubConditions {
 }
 
 /// The condition for a deadline that is due. Its key differs for each reminder, so that each is sent.
-fn deadline_reminder(deadline: &Deadline, now: UnixSeconds) -> Option<HubCondition> {
-    let key = format!("{}/{}/{}", deadline.describe_subject(), deadline.at, deadline.reminder_number(now)?);
+fn build_deadline_reminder(deadline: &Deadline, now: UnixSeconds) -> Option<HubCondition> {
+    let key = format!("{}/{}/{}", deadline.describe_subject(), deadline.at, deadline.compute_reminder_number(now)?);
     let after_s = if deadline.kind == DeadlineKind::IssuingService { AWAY_S } else { 0 };
-    Some(HubCondition { key, text: deadline.warning(now)?, after_s })
+    Some(HubCondition { key, text: deadline.format_warning_if_due(now)?, after_s })
 }
 
-fn key_expiry_reminders(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<HubCondition>> {
+fn build_key_expiry_reminders(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<HubCondition>> {
     if accounts.len() > KEYS_NAMED_MAX {
-        return vec![expiry_reminder("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
+        return vec![build_expiry_reminder("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
     }
     let of_account = |id: &AccountId| {
-        expiry_reminder(&format!("The API key of account {id}"), end, now, &format!("Run: cresset account key {id}"))
+        build_expiry_reminder(&format!("The API key of account {id}"), end, now, &format!("Run: cresset account key {id}"))
     };
     accounts.iter().map(of_account).collect()
 }
 
 /// The condition for the expiry of API keys. Its key differs for each reminder day, so that each reminder is sent.
-fn expiry_reminder(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
+fn build_expiry_reminder(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
     let left = end.0.saturating_sub(now.0);
     let days = REMINDER_DAYS.into_iter().find(|days| left <= days * SECONDS_PER_DAY)?;
     let text =
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn the_expiry_of_an_api_key_is_reported_four_times() {
         let at = |day: u64| {
-            expiry_reminder(
+            build_expiry_reminder(
                 "The key",
                 UnixSeconds(100 * SECONDS_PER_DAY),
                 UnixSeconds(day * SECONDS_PER_DAY),
@@ -134,7 +134,7 @@ mod tests {
     fn the_keys_of_an_import_get_one_reminder() {
         let accounts = [0; 50].map(|_| AccountId::generate().unwrap());
         let count = |accounts: &[AccountId]| {
-            key_expiry_reminders(accounts, UnixSeconds(SECONDS_PER_DAY), UnixSeconds(0)).iter().flatten().count()
+            build_key_expiry_reminders(accounts, UnixSeconds(SECONDS_PER_DAY), UnixSeconds(0)).iter().flatten().count()
         };
         assert_eq!((count(&accounts[..2]), count(&accounts[..])), (2, 1));
     }

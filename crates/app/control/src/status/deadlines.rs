@@ -26,14 +26,14 @@ pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId,
     let issuing = replaced.map(|current| &current.issuing).or(files.chain.get(1));
 
     let domain = own.map_or("this hub", |hub| hub.domain.as_str());
-    all.extend(files.chain.first().and_then(|leaf| certificate_deadline(DeadlineKind::Certificate, domain, leaf)));
-    all.extend(issuing.and_then(|issuing| certificate_deadline(DeadlineKind::IssuingCa, "", issuing)));
-    all.extend(certificate_deadline(DeadlineKind::Root, "", root));
+    all.extend(files.chain.first().and_then(|leaf| parse_certificate_deadline(DeadlineKind::Certificate, domain, leaf)));
+    all.extend(issuing.and_then(|issuing| parse_certificate_deadline(DeadlineKind::IssuingCa, "", issuing)));
+    all.extend(parse_certificate_deadline(DeadlineKind::Root, "", root));
     all
 }
 
 /// The expiry of a DER certificate; `None` if it is invalid.
-pub fn certificate_deadline(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
+pub fn parse_certificate_deadline(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
     CertificateValidity::from_der(der).map(|life| Deadline::new(kind, subject, life.until).with_issue_date(life.from))
 }
 
@@ -47,11 +47,11 @@ pub struct HttpsCertificates {
 }
 
 impl HttpsCertificates {
-    pub(super) fn deadlines(&self) -> Vec<Deadline> {
+    pub(super) fn list_expiry_deadlines(&self) -> Vec<Deadline> {
         let mut all = Vec::new();
         for (section, presented) in [("[national]", &self.national), ("[console]", &self.console)] {
             if let Some(Some(certificate)) = presented.get() {
-                all.extend(certificate_deadline(DeadlineKind::HttpsCertificate, section, &certificate.leaf()));
+                all.extend(parse_certificate_deadline(DeadlineKind::HttpsCertificate, section, &certificate.leaf()));
             }
         }
         all

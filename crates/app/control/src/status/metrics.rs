@@ -131,7 +131,7 @@ impl StatusService {
             outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.count_deferred_objects(),
-            patches_waiting: self.stalled_patches().len() as u64,
+            patches_waiting: self.list_stalled_patches().len() as u64,
             received: self.ingest.received.load(Ordering::Relaxed),
             store: self.store.counts(),
             envelope_bytes: self.store.envelopes.bytes(),
@@ -147,7 +147,7 @@ impl StatusService {
 
             // The health of the stored data.
             disk_trouble: self.disk.disk_problem_label(),
-            extract_lag: self.catalog.extract_lag().unwrap_or_default(),
+            extract_lag: self.catalog.count_changes_awaiting_extracts().unwrap_or_default(),
             unreadable: self.disk.count_unreadable(),
             attachments: self.disk.attachments.collect_metrics(),
             gaps: self.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
@@ -160,7 +160,7 @@ impl StatusService {
             deadlines: self.list_deadlines_with_urgency(),
 
             // Background jobs and outside systems.
-            last_backup: backup::last_backup_time(&self.store).unwrap_or(0),
+            last_backup: backup::read_last_backup_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),

@@ -91,15 +91,15 @@ pub struct StatusService {
     pub(super) withdrawals: WithdrawalService,
 }
 
-pub(crate) fn routes(service: StatusService) -> Router {
-    Router::new().route("/v1/status", get(handle_status)).route("/v1/peers", get(handle_peers)).with_state(service)
+pub(crate) fn build_router(service: StatusService) -> Router {
+    Router::new().route("/v1/status", get(handle_status)).route("/v1/peers", get(handle_list_peers)).with_state(service)
 }
 
 async fn handle_status(State(control): State<StatusService>) -> ApiResult<StatusResponse> {
     Ok(Json(control.collect_status().await?))
 }
 
-async fn handle_peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
+async fn handle_list_peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
     Ok(Json(control.list_peers()))
 }
 
@@ -145,7 +145,7 @@ impl StatusService {
             country: hub.country.to_string(),
             domain: hub.domain.clone(),
             hub: hub.id.to_string(),
-            standing: membership_status(snapshot, hub),
+            standing: determine_peer_status(snapshot, hub),
             connection,
             mirrored,
             lag,
@@ -176,7 +176,7 @@ impl StatusService {
     /// The dates by which somebody must act, earliest first. Every warning about an expiry comes from this list.
     pub fn collect_deadlines(&self) -> Vec<Deadline> {
         let mut all = deadlines::collect_current_deadlines(&self.lifecycle);
-        all.extend(self.https_certificates.deadlines());
+        all.extend(self.https_certificates.list_expiry_deadlines());
         all.sort_by_key(|deadline| deadline.at);
         all
     }
@@ -228,7 +228,7 @@ impl StatusService {
             consortium_id: self.log.consortium.to_string(),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
-            wire_version: self.wire_versions(),
+            wire_version: self.summarise_wire_versions(),
             deferred,
 
             // This hub's own log. `gate` says whether the hub may sign it at present.
@@ -244,7 +244,7 @@ impl StatusService {
             lower_bounds: find_counts_at_limit(counts),
             unreadable_objects: self.disk.count_unreadable().objects,
             unreadable_documents: self.disk.count_unreadable().documents,
-            extract_lag: self.catalog.extract_lag()?,
+            extract_lag: self.catalog.count_changes_awaiting_extracts()?,
             missing_attachments: self.disk.attachments.missing_file_count(),
 
             // What has yet to be fetched from, or delivered to, other hubs.
@@ -256,8 +256,8 @@ impl StatusService {
             review: reviews.received + reviews.own,
             review_overdue: reviews.overdue,
             holds,
-            contributions: (self.contributions.list_submitted()?.len() + self.submissions.list_pending()?.len()) as u64,
-            not_taken: self.reviews.count_not_admitted(),
+            contributions: (self.contributions.refresh_and_list_submitted()?.len() + self.submissions.list_pending()?.len()) as u64,
+            not_taken: self.reviews.count_unadmitted_by_reason(),
 
             // Where the post-quantum keys are kept, and the sharing groups.
             pq: self.lifecycle.keys.pq_custody().into(),
@@ -269,7 +269,7 @@ impl StatusService {
             missed: missed.unwrap_or_default(),
             queued,
             deadlines,
-            disk: self.disk.disk_state(),
+            disk: self.disk.assess_disk_state(),
             database: self.lease.as_ref().map(describe_lease),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
@@ -290,7 +290,7 @@ fn describe_lease(lease: &Lease) -> String {
 }
 
 /// A hub's membership status, including a local block.
-fn membership_status(snapshot: &MembershipSnapshot, hub: &HubEntry) -> PeerStatus {
+fn determine_peer_status(snapshot: &MembershipSnapshot, hub: &HubEntry) -> PeerStatus {
     if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(HubBlockReason::Blocked(_))) {
         return PeerStatus::Blocked;
     }

@@ -20,7 +20,7 @@ impl BlockListMonitor {
         self.0.lock().upgrade().map(|lists| lists.waiting_sources()).unwrap_or_default()
     }
 
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn list_growth_warnings(&self) -> Vec<String> {
         self.waiting_sources()
             .iter()
             .map(|source| format!("{}; {GROWTH_REMEDY}", format_growth_warning(source)))
@@ -41,6 +41,6 @@ impl TransferMonitor {
     /// The current status of the transfers.
     pub fn status(&self) -> TransferStatus {
         let transfers = self.0.lock().upgrade();
-        transfers.map(|transfers| transfers.status()).unwrap_or_default()
+        transfers.map(|transfers| transfers.collect_status()).unwrap_or_default()
     }
 }

@@ -7,12 +7,12 @@ use crate::limits::COUNTED_MAX;
 
 impl StatusService {
     /// Database errors are reported elsewhere.
-    pub(crate) fn stalled_patches(&self) -> Vec<WaitingPatch> {
+    pub(crate) fn list_stalled_patches(&self) -> Vec<WaitingPatch> {
         self.sync.ingest.stalled_patches(COUNTED_MAX).unwrap_or_default()
     }
 
     /// One warning for each log. It names no object, because a reader of the status may not be cleared for it.
-    pub(crate) fn patch_warnings(&self) -> Vec<String> {
+    pub(crate) fn list_stalled_patch_warnings(&self) -> Vec<String> {
         let snapshot = self.log.membership.snapshot();
         let warning = |patches: &[WaitingPatch]| {
             let first = patches.first()?;
@@ -29,6 +29,6 @@ impl StatusService {
                 first.failure.as_ref()?.reason
             ))
         };
-        self.stalled_patches().chunk_by(|a, b| a.object.log == b.object.log).filter_map(warning).collect()
+        self.list_stalled_patches().chunk_by(|a, b| a.object.log == b.object.log).filter_map(warning).collect()
     }
 }

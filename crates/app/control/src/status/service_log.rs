@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 pub async fn log_warnings_periodically(status: StatusService) {
     let mut logged = BTreeSet::new();
     loop {
-        let current = collect_log_entries(&status);
+        let current = collect_clock_and_deadline_warnings(&status);
         for (_, has_failed, text) in current.difference(&logged) {
             if *has_failed {
                 tracing::error!("{text}");
@@ -29,7 +29,7 @@ pub async fn log_warnings_periodically(status: StatusService) {
 }
 
 /// Checks clocks and deadlines, and returns each warning as its day, whether it is a failure, and its text.
-fn collect_log_entries(status: &StatusService) -> BTreeSet<(u64, bool, String)> {
+fn collect_clock_and_deadline_warnings(status: &StatusService) -> BTreeSet<(u64, bool, String)> {
     let now = status.log.now();
     let findings = cresset_tasks::block_in_place(|| {
         let mut findings = vec![checks::check_clocks(&status.list_peers().peers, now)];

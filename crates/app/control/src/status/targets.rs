@@ -19,12 +19,12 @@ impl ConnectorRegistry {
     /// The status of every connector.
     pub fn list_statuses(&self) -> Vec<TargetStatus> {
         let gateways: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
-        gateways.iter().flat_map(|gateway| gateway.targets()).collect()
+        gateways.iter().flat_map(|gateway| gateway.connector_statuses()).collect()
     }
 }
 
 /// A one-line warning if the connector's last attempt failed.
-pub fn failure_warning(target: &TargetStatus) -> Option<String> {
+pub fn format_failure_warning(target: &TargetStatus) -> Option<String> {
     let TargetStatus { kind, name, direction, backlog, error, .. } = target;
     let error = error.as_ref()?.one_line();
     let work = match direction {
@@ -54,13 +54,13 @@ mod tests {
     #[test]
     fn only_a_failing_target_is_a_warning() {
         let mut target = TargetStatus { kind: "notify".into(), name: "duty".into(), backlog: 2, ..Default::default() };
-        assert_eq!(failure_warning(&target), None);
+        assert_eq!(format_failure_warning(&target), None);
         target.error = Some(Problem::hinted("connection refused", "start it"));
         assert_eq!(
-            failure_warning(&target).unwrap(),
+            format_failure_warning(&target).unwrap(),
             "delivery to notify `duty` fails, 2 waiting: connection refused; start it"
         );
         let source = TargetStatus { kind: "csaf".into(), direction: ConnectorDirection::Pull, backlog: 0, ..target };
-        assert_eq!(failure_warning(&source).unwrap(), "the pull from csaf `duty` fails: connection refused; start it");
+        assert_eq!(format_failure_warning(&source).unwrap(), "the pull from csaf `duty` fails: connection refused; start it");
     }
 }

@@ -7,8 +7,8 @@ use super::types::WireVersions;
 use crate::limits::COUNTED_MAX;
 
 impl StatusService {
-    pub(crate) fn wire_versions(&self) -> WireVersions {
-        let not_ready = self.peer_versions().into_iter().filter(|(_, version)| *version < Some(SUPPORTED_VERSIONS.max));
+    pub(crate) fn summarise_wire_versions(&self) -> WireVersions {
+        let not_ready = self.list_peer_wire_versions().into_iter().filter(|(_, version)| *version < Some(SUPPORTED_VERSIONS.max));
         WireVersions {
             in_force: self.log.membership.snapshot().roster.body().versions.min,
             supported: SUPPORTED_VERSIONS.max,
@@ -24,7 +24,7 @@ impl StatusService {
     /// Returns a warning for each sign that some hub needs a software upgrade. The wire version is the version of
     /// the protocol between hubs. The roster (the signed member list) sets its minimum, and a hub that does not
     /// speak it is cut off.
-    pub(crate) fn upgrade_warnings(&self) -> Vec<String> {
+    pub(crate) fn list_upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
 
         // This hub is too old.
@@ -38,7 +38,7 @@ impl StatusService {
 
         // A peer is too old. One whose version is unknown gets no warning.
         let in_force = self.log.membership.snapshot().roster.body().versions.min;
-        for (domain, version) in self.peer_versions() {
+        for (domain, version) in self.list_peer_wire_versions() {
             if version.is_some_and(|version| version < in_force) {
                 warnings
                     .push(format!("{domain} does not speak wire version {in_force} and is cut off until it upgrades"));
@@ -56,7 +56,7 @@ impl StatusService {
     }
 
     /// Every other hub that is or may become active again, with the wire version of its latest session.
-    fn peer_versions(&self) -> Vec<(String, Option<u16>)> {
+    fn list_peer_wire_versions(&self) -> Vec<(String, Option<u16>)> {
         let snapshot = self.log.membership.snapshot();
         let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me && hub.status.in_standing());
         others.map(|hub| (hub.domain.clone(), self.sync.network.wire_version(&hub.id))).collect()

@@ -35,15 +35,15 @@ impl StatusService {
 
         // These are for operators only: the console checks them separately, or must not show them.
         let mut operator_warnings: Vec<String> =
-            deadlines.iter().filter_map(|deadline| deadline.warning(now)).collect();
+            deadlines.iter().filter_map(|deadline| deadline.format_warning_if_due(now)).collect();
         operator_warnings.extend(peers.clock_warning);
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
-        operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::failure_warning));
+        operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::format_failure_warning));
         operator_warnings.extend(describe_missed_updates(missed));
-        operator_warnings.extend(self.holds.held_publish_warning());
+        operator_warnings.extend(self.holds.describe_unsent_publishes());
         operator_warnings.extend(self.withdrawals.collect_backlog_warnings());
-        operator_warnings.extend(self.block_lists.warnings());
-        operator_warnings.extend(self.reviews.review_warning());
+        operator_warnings.extend(self.block_lists.list_growth_warnings());
+        operator_warnings.extend(self.reviews.describe_overdue_reviews());
 
         self.collect_warnings(now, Some(operator_warnings))
     }
@@ -73,8 +73,8 @@ impl StatusService {
         }
         warnings.extend(describe_rescue_roster(&snapshot));
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
-        warnings.extend(self.upgrade_warnings());
-        warnings.extend(self.patch_warnings());
+        warnings.extend(self.list_upgrade_warnings());
+        warnings.extend(self.list_stalled_patch_warnings());
         warnings.extend(operator_warnings.unwrap_or_default());
         if let Err(refusal) = self.publisher.first_contact().require_confirmed_roster(self.log.now()) {
             warnings.push(refusal.message);
@@ -83,7 +83,7 @@ impl StatusService {
         // Upkeep of rosters (member lists), certificates and contacts comes last.
         warnings.extend(self.describe_roster_mismatches());
         warnings.extend(certificate::revocation_warnings(&self.lifecycle));
-        warnings.extend(self.contacts.contacts_warning(now));
+        warnings.extend(self.contacts.describe_own_contacts_problem(now));
         warnings.extend(self.describe_pending_republication());
         warnings.extend(list_roster_warnings(&snapshot, now));
         warnings
@@ -123,7 +123,7 @@ impl StatusService {
 
     /// Warnings about data that is lost, and about erased data that is still on disk.
     fn collect_storage_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
+        let mut warnings = Vec::from_iter(self.disk.format_unreadable_warning());
         if let Some((finding, remedy)) = describe_missing_attachments(self.disk.attachments.missing_file_count()) {
             warnings.push(format!("{finding}: {remedy}"));
         }

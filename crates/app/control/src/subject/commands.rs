@@ -80,10 +80,10 @@ struct SubjectChangeReport {
     done: Option<ErasureReport>,
 }
 
-pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> CommandResult {
+pub fn run_subject_command(client: &ControlClient, command: &SubjectCommand, output: Output) -> CommandResult {
     match command {
         SubjectCommand::Find(value) => output.print_success(
-            &find_value(client, &value.value_or_read_stdin(), &RemainderAction::Withdraw)?,
+            &find_value(client, &value.read_from_argument_or_stdin(), &RemainderAction::Withdraw)?,
             text::render_findings,
         ),
         SubjectCommand::Erase { change, republish: false } => {
@@ -96,7 +96,7 @@ pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> 
             erase_or_rectify(client, change, &RemainderAction::Replace(to.clone()), output)
         }
         SubjectCommand::Allow { value, reason } => {
-            let request = SubjectAllowRequest { value: value.value_or_read_stdin(), reason: reason.clone() };
+            let request = SubjectAllowRequest { value: value.read_from_argument_or_stdin(), reason: reason.clone() };
             let record: OperatorActionRecord = client.post("/v1/subject/allow", &request)?;
             output.print_success(&record, |_| "The value can be published and received again.".to_owned())
         }
@@ -104,7 +104,7 @@ pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> 
 }
 
 impl SubjectValueArgument {
-    fn value_or_read_stdin(&self) -> String {
+    fn read_from_argument_or_stdin(&self) -> String {
         if self.value == "-" { read_line() } else { self.value.clone() }
     }
 }
@@ -165,7 +165,7 @@ fn erase_or_rectify(
     rest: &RemainderAction,
     output: Output,
 ) -> CommandResult {
-    let value = change.value.value_or_read_stdin();
+    let value = change.value.read_from_argument_or_stdin();
     let found = find_value(client, &value, rest)?;
 
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.

@@ -32,7 +32,7 @@ pub struct SubjectRequests {
     action_log: OperatorActionLog,
 }
 
-pub(crate) fn routes(requests: SubjectRequests) -> Router {
+pub(crate) fn build_router(requests: SubjectRequests) -> Router {
     Router::new()
         .route("/v1/subject/find", post(handle_find))
         .route("/v1/subject/erase", post(handle_erase))
@@ -92,7 +92,7 @@ impl SubjectRequests {
     ) -> Result<ErasureReport, ServiceError> {
         let uid = caller.require_uid()?;
         let reason = validate_operator_reason(request.reason.clone())?;
-        let erasure = self.subjects.erase(&request, uid)?;
+        let erasure = self.subjects.erase_or_correct_value(&request, uid)?;
         let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
         if !erasure.items.is_empty() {
             erased.push(format!("{} other items", erasure.items.len()));

@@ -109,7 +109,7 @@ async fn a_scripts_event_gets_uuid_version_and_category_once() {
     assert!(first.version == hub.status.log.now().0 && first.hubs.iter().all(|hub| hub.held.is_empty()), "{first:?}");
     let query = ObjectQuery { wait_s: None, version: None };
     assert_eq!(
-        hub.objects.load_object(&first.uuid, query).await.unwrap().native["Attribute"][0]["category"],
+        hub.objects.wait_for_and_load_object(&first.uuid, query).await.unwrap().native["Attribute"][0]["category"],
         "Network activity"
     );
     alone.pass(60);
@@ -126,7 +126,7 @@ async fn a_list_is_read_in_the_stated_code_page() {
     for (encoding, comment) in [("1250", "Pagină"), ("1252", "Paginã")] {
         let published = publish(&alone.control, list.to_vec(), &format!("--label green --encoding {encoding}")).await;
         let query = ObjectQuery { wait_s: None, version: None };
-        let shown = alone.control.objects.load_object(&published.uuid, query).await.unwrap();
+        let shown = alone.control.objects.wait_for_and_load_object(&published.uuid, query).await.unwrap();
         assert_eq!(shown.native["Event"]["Attribute"][0]["comment"], comment);
     }
 }
@@ -257,7 +257,7 @@ async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let shown =
-        async |object: &PublishedObject| hub.objects.load_object(&object.uuid, ObjectQuery::default()).await.unwrap();
+        async |object: &PublishedObject| hub.objects.wait_for_and_load_object(&object.uuid, ObjectQuery::default()).await.unwrap();
     let list = publish(hub, b"evil[.]example\nask Bob\n".to_vec(), "--label green --title Wave").await;
     assert!(is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
     assert_eq!(shown(&list).await.native["Event"]["info"], "Wave");

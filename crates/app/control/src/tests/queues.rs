@@ -251,7 +251,7 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     let held = hub.holds.list_holds().unwrap().holds.remove(0);
     let reason = held.refused.unwrap();
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
-    assert!(hub.holds.held_publish_warning().is_some_and(|warning| warning.contains("did not go out")));
+    assert!(hub.holds.describe_unsent_publishes().is_some_and(|warning| warning.contains("did not go out")));
     // The publish stays rejected after the change is reverted, so that it is not unexpectedly sent later.
     hub.action_log
         .apply_emergency_request(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() })
@@ -290,7 +290,7 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
     publish(hub, native.clone()).await;
     let again = hub.reviews.list_cases().unwrap().cases;
     assert_eq!((again.len(), again[0].since, again[0].overdue), (1, case.since, true));
-    assert!(hub.reviews.review_warning().unwrap().contains("are overdue"));
+    assert!(hub.reviews.describe_overdue_reviews().unwrap().contains("are overdue"));
 
     let ask = |label: &str, document| ReviewAnswerRequest {
         id: case.id,
@@ -476,8 +476,8 @@ async fn no_hub_fills_the_review_queue_of_another() {
     hub.status.log.store().receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
     assert_eq!(review::count_held_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
     let mut intake = cresset_hub::ingest::IngestBatch::new(&hub.status.ingest);
-    assert!(intake.reserve_review_slot(&log).unwrap() && !intake.reserve_review_slot(&log).unwrap());
-    assert!(intake.reserve_review_slot(&LogId([2; 32])).unwrap());
+    assert!(intake.try_reserve_review_slot(&log).unwrap() && !intake.try_reserve_review_slot(&log).unwrap());
+    assert!(intake.try_reserve_review_slot(&LogId([2; 32])).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
     }
     let hub = hub.restart().await;
     let shown =
-        objects::text::render_object(&hub.control.objects.load_object(EVENT, Default::default()).await.unwrap());
+        objects::text::render_object(&hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap());
     assert!(shown.contains(&format!("NOT DELIVERED: {QUEUED}")), "{shown}");
     let warnings = hub.control.status.collect_status().await.unwrap().warnings.join("\n");
     assert!(warnings.contains(&format!("1 object {QUEUED}: {EVENT}")), "{warnings}");
@@ -31,18 +31,18 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
     for (number, delivery) in queues.deliveries(1_000).unwrap() {
         queues.finish_delivery(&delivery.to, number).unwrap();
     }
-    assert!(hub.control.objects.load_object(EVENT, Default::default()).await.unwrap().queued.is_empty());
+    assert!(hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap().queued.is_empty());
 
     // The recipient may have lost its copy since, so the same file is delivered again.
     assert_eq!(publish(&hub.control, event(1_700_000_000, "tlp:red", 3), "--to LU --hold 0").await.queued.len(), 1);
     for (number, delivery) in queues.deliveries(1_000).unwrap() {
         queues.finish_delivery(&delivery.to, number).unwrap();
     }
-    assert!(hub.control.objects.load_object(EVENT, Default::default()).await.unwrap().queued.is_empty());
+    assert!(hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap().queued.is_empty());
 
     // A new entry is found after the earlier ones were examined.
     publish(&hub.control, event(1_700_000_100, "tlp:red", 3), "--to LU --hold 0").await;
-    assert_eq!(hub.control.objects.load_object(EVENT, Default::default()).await.unwrap().queued.len(), 1);
+    assert_eq!(hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap().queued.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

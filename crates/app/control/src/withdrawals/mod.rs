@@ -63,7 +63,7 @@ pub struct WithdrawalService {
 
 type RouteState = State<WithdrawalService>;
 
-pub(crate) fn routes(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Router {
+pub(crate) fn build_router(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Router {
     Router::new()
         .route("/v1/withdrawals", get(handle_list))
         .with_state((recalls.clone(), misp))
@@ -83,7 +83,7 @@ async fn handle_list(
     Params(query): Params<WithdrawalListQuery>,
 ) -> ApiResult<WithdrawalsResponse> {
     let object = query.object.as_deref().map(parse_uuid).transpose()?;
-    let mut answer = control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
+    let mut answer = control.refresh_receipts_and_list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
     for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
         answer.misp_servers.extend(block_in_place(|| misp.list_server_copies(&parse_uuid(object)?))?);
     }
@@ -136,7 +136,7 @@ impl WithdrawalService {
         let reason = validate_operator_reason(request.reason)?;
 
         // List the objects that were made from this one first, because they are withdrawn together with it.
-        let derived = self.withdrawals.derived_objects(&uuid)?;
+        let derived = self.withdrawals.list_derived_objects(&uuid)?;
 
         let outcome = if request.dry_run {
             self.withdrawals.preview_withdrawal(&uuid)?
@@ -154,14 +154,14 @@ impl WithdrawalService {
             object: uuid.hyphenated(),
             class: class_name(effective_class).to_owned(),
             versions: outcome.versions,
-            recipients: outcome.hubs.iter().map(|hub| self.country_and_domain(hub).0).collect(),
+            recipients: outcome.hubs.iter().map(|hub| self.find_country_and_domain(hub).0).collect(),
             undelivered: self.withdrawals.list_unnotified_recipients(&uuid)?,
             recipients_incomplete: outcome.may_lack_hubs,
             derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
             repeated: outcome.is_repeated,
             signed: outcome.is_signed,
             dry_run: request.dry_run,
-            here: self.own_copy_status(&uuid)?,
+            here: self.load_own_copy_status(&uuid)?,
         })
     }
 
@@ -185,7 +185,7 @@ impl WithdrawalService {
     }
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.
-    pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
+    pub async fn refresh_receipts_and_list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
         let (mut records, cases) = block_in_place(|| self.load_withdrawals(object))?;
 
         // Overdue ones come first, then the newest.
@@ -210,9 +210,9 @@ impl WithdrawalService {
         let Some(uuid) = object else { return Ok((self.withdrawals.list_records()?, self.withdrawals.list_cases()?)) };
 
         let records = Vec::from_iter(self.withdrawals.find_record(&uuid)?);
-        let cases = self.withdrawals.cases_of(&uuid)?;
+        let cases = self.withdrawals.list_cases_of_object(&uuid)?;
         if records.is_empty() && cases.is_empty() {
-            return Err(not_withdrawn_error(&uuid));
+            return Err(build_not_withdrawn_error(&uuid));
         }
         Ok((records, cases))
     }
@@ -246,7 +246,7 @@ impl WithdrawalService {
         if cases.is_empty()
             && let DestructionScope::Object(uuid) = selection
         {
-            return Err(not_withdrawn_error(&uuid));
+            return Err(build_not_withdrawn_error(&uuid));
         }
 
         self.action_log.record_action(uid, format!("confirm the destruction of {name}"), reason);
@@ -314,7 +314,7 @@ impl WithdrawalService {
             by: withdrawal.by.clone(),
             at: withdrawal.at.0,
             versions: withdrawal.version_count(),
-            here: self.own_copy_status(&withdrawal.uuid)?,
+            here: self.load_own_copy_status(&withdrawal.uuid)?,
             hubs,
             recipients_incomplete: withdrawal.may_lack_hubs(),
         })
@@ -332,7 +332,7 @@ impl WithdrawalService {
             // receive nothing, or if all copies went directly to others.
             let is_recipient = withdrawal.was_given_to(&hub.id);
             let may_hold_copy = is_recipient || snapshot.may_receive(&hub.id);
-            if !may_hold_copy || withdrawal.views_for(&hub.id).is_empty() {
+            if !may_hold_copy || withdrawal.list_views_visible_to(&hub.id).is_empty() {
                 continue;
             }
 
@@ -353,8 +353,8 @@ impl WithdrawalService {
     }
 
     /// The state of this hub's own copy; `None` if only other hubs' copies were withdrawn.
-    fn own_copy_status(&self, uuid: &ObjectUuid) -> Result<Option<CopyStatus>, ServiceError> {
-        let own = self.withdrawals.cases_of(uuid)?.into_iter().filter(|case| case.origin == self.log.me);
+    fn load_own_copy_status(&self, uuid: &ObjectUuid) -> Result<Option<CopyStatus>, ServiceError> {
+        let own = self.withdrawals.list_cases_of_object(uuid)?.into_iter().filter(|case| case.origin == self.log.me);
         Ok(self.merge_cases_by_object(own)?.pop().map(|withdrawal| withdrawal.here))
     }
 
@@ -380,7 +380,7 @@ impl WithdrawalService {
 
     /// Describes a withdrawal that this hub has received, and the state of its own copy.
     fn describe_case(&self, uuid: &ObjectUuid, case: &WithdrawalCase, state: Receipt) -> ReceivedWithdrawal {
-        let (country, domain) = self.country_and_domain(&case.origin);
+        let (country, domain) = self.find_country_and_domain(&case.origin);
         ReceivedWithdrawal {
             object: uuid.hyphenated(),
             country,
@@ -393,14 +393,14 @@ impl WithdrawalService {
     }
 
     /// Country and domain.
-    fn country_and_domain(&self, hub: &HubId) -> (String, String) {
+    fn find_country_and_domain(&self, hub: &HubId) -> (String, String) {
         let roster = self.log.membership.snapshot().roster.clone();
         let Some(entry) = roster.hub(hub) else { return (String::new(), hub.to_string()) };
         (entry.country.to_string(), entry.domain.clone())
     }
 }
 
-fn not_withdrawn_error(uuid: &ObjectUuid) -> ServiceError {
+fn build_not_withdrawn_error(uuid: &ObjectUuid) -> ServiceError {
     ServiceError::not_found_with_message(format!(
         "this hub has no record of a withdrawal of object {}",
         uuid.hyphenated()

@@ -70,7 +70,7 @@ pub fn render_list(answer: &WithdrawalsResponse) -> String {
         parts.push(format!("Withdrawn by this hub\n{}", table.render()));
         parts.push("`cresset withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned());
     }
-    parts.extend(render_received(&answer.received));
+    parts.extend(render_received_withdrawals(&answer.received));
     parts.extend(render_misp_copies(answer));
     if answer.omitted > 0 {
         parts.push(format!("{} more are not listed; raise --limit.\n", answer.omitted));
@@ -95,7 +95,7 @@ pub fn render_details(answer: &WithdrawalsResponse) -> String {
             ));
     }
 
-    sections.extend(render_received(&answer.received));
+    sections.extend(render_received_withdrawals(&answer.received));
     sections.extend(render_misp_copies(answer));
     sections.join("\n")
 }
@@ -144,7 +144,7 @@ fn render_misp_copies(answer: &WithdrawalsResponse) -> Option<String> {
     (!answer.misp_servers.is_empty()).then(|| format!("On this hub's MISP servers\n{}", table.render()))
 }
 
-fn render_received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
+fn render_received_withdrawals(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
     let mut table = Table::with_heading(2, &["object", "from", "class", "copy here"]);
     withdrawals
         .iter()

@@ -68,7 +68,7 @@ impl AlertService {
     /// withdrawn with any of them. For example, a note on a TLP:AMBER event that two hubs have is at least AMBER,
     /// and reaches no third hub.
     pub fn draft_note(&self, reader: &Reader<'_>, form: &NoteForm) -> Result<PublishDraft, AlertError> {
-        let note = self.parse_note_form(reader, form)?;
+        let note = self.resolve_note_form(reader, form)?;
 
         // The author may raise the inherited label, but not lower it.
         let NoteBasis { marking, holders, inputs, part_markings } = self.load_note_basis(reader, &note)?;
@@ -103,7 +103,7 @@ impl AlertService {
 
     /// Opens the objects that a note names, and combines their limits.
     fn load_note_basis(&self, reader: &Reader<'_>, note: &ParsedNote<'_>) -> Result<NoteBasis, AlertError> {
-        let subject = open_annotatable(reader, "about", &note.about)?;
+        let subject = open_annotatable_object(reader, "about", &note.about)?;
         let InheritedLimits { mut marking, mut holders } =
             self.compute_inherited_limits("about", &subject, note.text)?;
         let mut inputs = vec![subject.handle().as_input()];
@@ -111,7 +111,7 @@ impl AlertService {
 
         // An addition to a case also inherits the limits of the added object.
         if let Some(object) = &note.object {
-            let added = open_annotatable(reader, "object", object)?;
+            let added = open_annotatable_object(reader, "object", object)?;
             let limits = self.compute_inherited_limits("object", &added, note.text)?;
             marking = marking.merge(&limits.marking);
             holders.retain(|hub| limits.holders.contains(hub));
@@ -143,7 +143,7 @@ impl AlertService {
     }
 
     /// Validates the form of a note, and loads the note that it replaces, if any.
-    fn parse_note_form<'f>(&self, reader: &Reader<'_>, form: &'f NoteForm) -> Result<ParsedNote<'f>, AlertError> {
+    fn resolve_note_form<'f>(&self, reader: &Reader<'_>, form: &'f NoteForm) -> Result<ParsedNote<'f>, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
         let text = form.text.trim();
         let about = parser.parse_uuid("about", &form.about);
@@ -248,7 +248,7 @@ impl AlertService {
     }
 
     pub(super) fn build_addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
-        let domains = Vec::from_iter(self.sorted_hub_names(hubs).into_iter().map(|hub| hub.domain));
+        let domains = Vec::from_iter(self.list_sorted_hub_names(hubs).into_iter().map(|hub| hub.domain));
         let query = PublishQuery { to: Some(domains.join(",")), only: true, ..PublishQuery::default() };
         PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
     }
@@ -341,7 +341,7 @@ fn no_recipient_error(note: &ParsedNote<'_>) -> FieldErrors {
     }
 }
 
-fn open_annotatable(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedView, AlertError> {
+fn open_annotatable_object(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedView, AlertError> {
     let object = reader.get(id).map_err(ServiceError::from)?.ok_or_else(|| no_such_object_error(field))?;
     if object.handle().is_auxiliary() || is_annotation_event(id) {
         return Err(FieldErrors::of(field, "is itself a note or a message; name the object that it is about").into());

@@ -24,11 +24,11 @@ pub fn is_case(uuid: &ObjectUuid) -> bool {
 }
 
 pub(super) fn case_id_range() -> RangeInclusive<ObjectUuid> {
-    case_id_from_bytes([0; 16])..=case_id_from_bytes([u8::MAX; 16])
+    build_case_id([0; 16])..=build_case_id([u8::MAX; 16])
 }
 
 pub(super) fn new_case_id() -> ObjectUuid {
-    case_id_from_bytes(Uuid::new_v4().into_bytes())
+    build_case_id(Uuid::new_v4().into_bytes())
 }
 
 /// Each note has an annotation event of its own, so that it can be changed and withdrawn alone.
@@ -44,7 +44,7 @@ pub(super) fn derive_element_id(note: &ObjectUuid, number: u8) -> ObjectUuid {
     ObjectUuid([l, m, n, o, p, number, g, h, i, j, a, b, c, d, e, f])
 }
 
-fn case_id_from_bytes([_, _, _, _, e, f, _, h, _, j, k, l, m, n, o, p]: [u8; 16]) -> ObjectUuid {
+fn build_case_id([_, _, _, _, e, f, _, h, _, j, k, l, m, n, o, p]: [u8; 16]) -> ObjectUuid {
     let [a, b, c, d] = CASE_PREFIX;
     ObjectUuid([a, b, c, d, e, f, VERSION_BYTE, h, VARIANT_BYTE, j, k, l, m, n, o, p])
 }

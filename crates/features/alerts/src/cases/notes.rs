@@ -30,7 +30,7 @@ pub fn list_object_notes(
     reader: &Reader<'_>,
     about: &ObjectUuid,
 ) -> Result<Option<NoteList>, ServiceError> {
-    if find_visible(reader, about)?.is_none() {
+    if find_visible_object(reader, about)?.is_none() {
         return Ok(None);
     }
 
@@ -75,13 +75,13 @@ pub fn find_annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Resu
     if !is_annotation_event(&id) {
         return Ok(None);
     }
-    let Some(event) = rebuild_event(note).filter(is_single_note) else { return Ok(None) };
+    let Some(event) = rebuild_event(note).filter(is_single_note_or_addition) else { return Ok(None) };
 
     let mut elements = iter_live_elements(&event, "Note").chain(iter_live_elements(&event, "Relationship"));
-    let named = elements.find_map(|element| get_uuid(element, "object_uuid"));
+    let named = elements.find_map(|element| parse_uuid_field(element, "object_uuid"));
     let about = named.filter(|about| !is_annotation_event(about) && annotation_events(Some(about)).contains(&id));
     let Some(about) = about else { return Ok(None) };
-    Ok(find_visible(reader, &about)?.map(|_| about))
+    Ok(find_visible_object(reader, &about)?.map(|_| about))
 }
 
 /// Sorts a time line by time, limits it to [`ENTRIES_MAX`] entries, and returns whether any were removed.
@@ -115,7 +115,7 @@ pub(super) fn list_annotations(reader: &Reader<'_>, about: &ObjectUuid) -> Resul
     Ok(events)
 }
 
-pub(super) fn find_visible(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<VisibleObject>, ServiceError> {
+pub(super) fn find_visible_object(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<VisibleObject>, ServiceError> {
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     Ok(reader.resolve_visibility(&handle)?.grant().map(|grant| VisibleObject { handle, grant }))
 }
@@ -139,7 +139,7 @@ pub(super) fn get_text<'v>(element: &'v Value, key: &str) -> &'v str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn publisher_name(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
+pub(super) fn find_visible_publisher_name(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
     if grant.is_anonymous() { HubName::default() } else { HubName::from_roster(hub, &handle.origin) }
 }
 
@@ -161,7 +161,7 @@ pub(super) fn read_timeline_entries(
     if is_case(about) {
         for link in iter_elements_about(&event, "Relationship", about).take(ENTRIES_MAX) {
             // Only in an event made for one addition does the note belong to the relationship.
-            let comment = if is_single_note(&event) { notes.next() } else { None };
+            let comment = if is_single_note_or_addition(&event) { notes.next() } else { None };
             entries.extend(read_addition_entry(hub, reader, opened, &event, link, comment)?);
         }
     }
@@ -183,7 +183,7 @@ fn read_addition_entry(
     link: &Value,
     comment: Option<&Value>,
 ) -> Result<Option<TimelineEntry>, ServiceError> {
-    let Some(object_id) = get_uuid(link, "related_object_uuid") else { return Ok(None) };
+    let Some(object_id) = parse_uuid_field(link, "related_object_uuid") else { return Ok(None) };
     let Some(object) = describe_linked_object(hub, reader, &object_id)? else { return Ok(None) };
     let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
     Ok(Some(build_timeline_entry(hub, opened, event, link, text, Some(object))))
@@ -195,7 +195,7 @@ fn iter_elements_about<'v>(
     key: &str,
     about: &'v ObjectUuid,
 ) -> impl Iterator<Item = &'v Value> + use<'v> {
-    iter_live_elements(event, key).filter(move |element| get_uuid(element, "object_uuid").as_ref() == Some(about))
+    iter_live_elements(event, key).filter(move |element| parse_uuid_field(element, "object_uuid").as_ref() == Some(about))
 }
 
 /// Builds the time line entry for one `element`, a note or a relationship, of a MISP `event`.
@@ -223,11 +223,11 @@ fn build_timeline_entry(
     TimelineEntry {
         id: handle.object.uuid.hyphenated(),
         kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
-        from: publisher_name(hub, handle, grant),
+        from: find_visible_publisher_name(hub, handle, grant),
         own,
 
         // An edit replaces the whole event, so it must be ours, hold only this note and be fully visible.
-        replaceable: own && is_single_note(event) && grant.shows_all_unchanged(),
+        replaceable: own && is_single_note_or_addition(event) && grant.shows_all_unchanged(),
         tlp: grant.strictest_tlp(),
         exercise: grant.shows_exercise(),
         at,
@@ -238,7 +238,7 @@ fn build_timeline_entry(
 }
 
 /// Whether an annotation event holds a single note or addition to a case, and not the MISP API's collection of annotations.
-fn is_single_note(event: &Value) -> bool {
+fn is_single_note_or_addition(event: &Value) -> bool {
     [NOTE_TITLE, ADDITION_TITLE].contains(&get_text(event, "info"))
 }
 
@@ -247,16 +247,16 @@ fn describe_linked_object(
     reader: &Reader<'_>,
     id: &ObjectUuid,
 ) -> Result<Option<LinkedObject>, ServiceError> {
-    let Some(VisibleObject { handle, grant }) = find_visible(reader, id)? else { return Ok(None) };
+    let Some(VisibleObject { handle, grant }) = find_visible_object(reader, id)? else { return Ok(None) };
 
     // Opening TLP:RED is logged and needs an explicit request, so such an object is listed without its title.
-    let reader_without_red = reader.for_related_objects();
+    let reader_without_red = reader.without_red_or_authorship();
     let title = match reader_without_red.resolve_visibility(&handle)?.grant() {
-        Some(title_grant) => reader_without_red.describe(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
+        Some(title_grant) => reader_without_red.describe_and_log_red_read(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
         None => String::new(),
     };
 
-    let from = publisher_name(hub, &handle, &grant);
+    let from = find_visible_publisher_name(hub, &handle, &grant);
     Ok(Some(LinkedObject {
         id: id.hyphenated(),
         title,
@@ -266,7 +266,7 @@ fn describe_linked_object(
     }))
 }
 
-fn get_uuid(element: &Value, key: &str) -> Option<ObjectUuid> {
+fn parse_uuid_field(element: &Value, key: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(get_text(element, key)).ok()
 }
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use super::notes::{
-    get_text, iter_live_elements, list_annotations, list_object_notes, publisher_name, rebuild_event,
+    get_text, iter_live_elements, list_annotations, list_object_notes, find_visible_publisher_name, rebuild_event,
     sort_and_trim_timeline,
 };
 use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
@@ -48,7 +48,7 @@ impl AlertService {
 
         // Read one case beyond the limit, to learn whether there are more.
         let limit = filter.limit.min(CASES_MAX);
-        let reader_without_red = reader.for_related_objects();
+        let reader_without_red = reader.without_red_or_authorship();
         let mut cases = Vec::new();
         for (updated, case) in candidates {
             let event =
@@ -155,7 +155,7 @@ impl AlertService {
         CaseEntry {
             id: handle.object.uuid.hyphenated(),
             title: get_text(event, "info").to_owned(),
-            from: publisher_name(&self.hub, handle, grant),
+            from: find_visible_publisher_name(&self.hub, handle, grant),
             own: self.is_published_here(handle),
             tlp: grant.strictest_tlp(),
             exercise: grant.shows_exercise(),

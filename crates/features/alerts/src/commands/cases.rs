@@ -119,7 +119,7 @@ pub fn run_case_command(client: &ControlClient, command: &CaseCommand, output: O
                 to: to.clone(),
                 exercise: *exercise,
             };
-            submit_form(client, &format!("{CASES}?dry_run={dry_run}"), &form, output)
+            submit_form_and_print_result(client, &format!("{CASES}?dry_run={dry_run}"), &form, output)
         }
         CaseCommand::Add { case, object, note } => note.submit(client, case, object.as_deref(), output),
     }
@@ -145,11 +145,11 @@ impl NoteArguments {
             label: self.label.clone().unwrap_or_default(),
             replaces: self.replaces.clone().unwrap_or_default(),
         };
-        submit_form(client, &format!("{NOTES}?dry_run={}", self.dry_run), &form, output)
+        submit_form_and_print_result(client, &format!("{NOTES}?dry_run={}", self.dry_run), &form, output)
     }
 }
 
-fn submit_form(client: &ControlClient, path: &str, form: &impl Serialize, output: Output) -> CommandResult {
+fn submit_form_and_print_result(client: &ControlClient, path: &str, form: &impl Serialize, output: Output) -> CommandResult {
     let response: PublishResponse = client.post(path, form)?;
     output.print(&response, publish::format_publish_response);
     Ok(publish::exit_code(&response))

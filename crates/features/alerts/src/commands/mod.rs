@@ -43,7 +43,7 @@ pub const EXAMPLES: &[&str] = &[
 ///
 /// Duty officers use it to warn other hubs and to respond to their warnings. The running hub does the work; each
 /// arm only builds a request and chooses how to format the answer.
-pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
+pub fn run_alert_command(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
     match command {
         AlertCommand::Send(arguments) => {
             let sent = client.post(ALERTS, &build_alert_form(arguments)?)?;
@@ -53,18 +53,18 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             let alerts = client.get_with_query(ALERTS, build_filter_query(*open, *limit))?;
             output.print_success(&alerts, text::format_alert_list)
         }
-        AlertCommand::Show { id } => output.print_success(&client.get(&alert_path(id, ""))?, text::format_alert_detail),
+        AlertCommand::Show { id } => output.print_success(&client.get(&build_alert_path(id, ""))?, text::format_alert_detail),
         AlertCommand::Ack { id } => {
-            output.print_success(&client.post(&alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement)
+            output.print_success(&client.post(&build_alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement)
         }
 
         // An update and the closing all-clear are later versions of an alert that this hub has sent.
         AlertCommand::Update(arguments) => {
-            let sent = client.post(&alert_path(&arguments.id, "/update"), &build_update_form(arguments)?)?;
+            let sent = client.post(&build_alert_path(&arguments.id, "/update"), &build_update_form(arguments)?)?;
             output.print_success(&sent, |sent| text::format_send_result("Update of alert", sent))
         }
         AlertCommand::Clear { id, note } => {
-            let sent = client.post(&alert_path(id, "/clear"), &ClearForm { note: text_or_empty(note) })?;
+            let sent = client.post(&build_alert_path(id, "/clear"), &ClearForm { note: text_or_empty(note) })?;
             output.print_success(&sent, |sent| text::format_send_result("All-clear for alert", sent))
         }
 
@@ -95,7 +95,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             send_message(client, MessageKind::FalsePositive, &form, output)
         }
         AlertCommand::Messages { about, open, limit } => {
-            list_messages(client, about.as_deref(), build_filter_query(*open, *limit), output)
+            fetch_and_print_messages(client, about.as_deref(), build_filter_query(*open, *limit), output)
         }
     }
 }
@@ -109,16 +109,16 @@ fn send_or_preview_early_warning(
     output: Output,
 ) -> CommandResult {
     if send {
-        let sent = client.post(&alert_path(id, "/early-warning"), form)?;
+        let sent = client.post(&build_alert_path(id, "/early-warning"), form)?;
         output.print_success(&sent, text::format_early_warning_result)
     } else {
-        let draft = client.post(&alert_path(id, "/early-warning/draft"), form)?;
+        let draft = client.post(&build_alert_path(id, "/early-warning/draft"), form)?;
         output.print_success(&draft, text::format_early_warning_draft)
     }
 }
 
 /// Prints the messages about one object, or else all that pass `filter`.
-fn list_messages(
+fn fetch_and_print_messages(
     client: &ControlClient,
     about: Option<&str>,
     filter: QueryStringBuilder,
@@ -140,7 +140,7 @@ fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, o
     output.print_success(&sent, |sent| text::format_send_result(text::message_kind_label(kind), sent))
 }
 
-fn alert_path(id: &str, action: &str) -> String {
+fn build_alert_path(id: &str, action: &str) -> String {
     format!("{ALERTS}/{}{action}", percent_encode(id))
 }
 

@@ -16,14 +16,14 @@ use crate::views::{
 const BANNER: &str = "*** EXERCISE ***\n";
 
 pub(super) fn format_send_result(what: &str, sent: &AlertSendResult) -> String {
-    format_outcome(what, sent, "sent to no other hub")
+    format_send_outcome(what, sent, "sent to no other hub")
 }
 
 pub(super) fn format_early_warning_result(sent: &AlertSendResult) -> String {
-    format!("{}Deliveries: cresset alert show {}\n", format_outcome("Early warning", sent, "sent"), sent.id)
+    format!("{}Deliveries: cresset alert show {}\n", format_send_outcome("Early warning", sent, "sent"), sent.id)
 }
 
-fn format_outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
+fn format_send_outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
     let mut reached = sent.recipients.clone();
     reached.retain(|hub| !sent.queued.iter().any(|queued| queued.domain == hub.domain));
     let mut clauses = Vec::from_iter(sent.recipients.is_empty().then(|| without_hubs.to_owned()));

@@ -25,7 +25,7 @@ async fn a_machine_posts_a_sensor_report_once_and_gets_the_field_of_each_fault()
     let sensor = listed[0].alert.as_ref().unwrap().sensor.as_ref().unwrap();
     assert_eq!((listed.len(), sensor.geometry.as_ref().unwrap().centre()), (1, Some((25.1, 59.9))));
     assert!(sensor.imagery.is_empty(), "an internal address stays at home");
-    assert!(!block_in_place(|| net.ee.log_steps_and_send_receipt()).unwrap(), "a routine report gets no receipt");
+    assert!(!block_in_place(|| net.ee.run_maintenance_round()).unwrap(), "a routine report gets no receipt");
 
     report["sensor"]["geometry"] = json!({ "type": "Circle" });
     for (body, field) in

@@ -54,11 +54,11 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
 
     // A new deadline requires new acknowledgements from all recipients.
     let update = UpdateForm { severity: "critical".into(), acknowledge_by: "5m".into(), ..UpdateForm::default() };
-    assert_eq!(net.at.update(&operator(), alert, update.clone()).await.unwrap().version, 2);
+    assert_eq!(net.at.send_update(&operator(), alert, update.clone()).await.unwrap().version, 2);
     net.sync();
     assert_eq!(receipts(), [(true, false, false); 2]);
     assert_eq!((net.ee.listed()[0].acknowledged, net.ee.listed()[0].version), (None, 2));
-    assert!(net.ee.update(&operator(), alert, update.clone()).await.is_err(), "only the sender updates");
+    assert!(net.ee.send_update(&operator(), alert, update.clone()).await.is_err(), "only the sender updates");
 
     net.at.send_all_clear(&operator(), alert, "Contained".into()).await.unwrap();
     net.gateway.hub.pass(600);
@@ -70,7 +70,7 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
             .unwrap()
             .is_empty()
     );
-    assert!(net.at.update(&operator(), alert, update).await.is_err());
+    assert!(net.at.send_update(&operator(), alert, update).await.is_err());
 
     // A restart finds everything again, and logs nothing twice.
     let restarted = Hub { alerts: Arc::new(AlertService::new(&net.gateway.context)) };
@@ -100,7 +100,7 @@ async fn a_contribution_tier_withholds_no_alert_and_no_acknowledgement() {
     );
     for (label, is_withheld) in [("amber", true), ("green", false), ("clear", false)] {
         let event = serde_json::json!({ "Event": {
-            "uuid": crate::compose::new_id().hyphenated(), "info": "Beacon", "timestamp": "1", "Tag": [{ "name": format!("tlp:{label}") }]
+            "uuid": crate::compose::new_time_ordered_id().hyphenated(), "info": "Beacon", "timestamp": "1", "Tag": [{ "name": format!("tlp:{label}") }]
         }});
         let query = PublishQuery { to: Some("LU".into()), hold_s: Some(0), ..PublishQuery::default() };
         let answer = net.gateway.publish_with(event.to_string(), query).await.unwrap();
@@ -148,7 +148,7 @@ async fn subscribers_hear_of_arrivals_and_deadlines_and_the_sender_gets_a_receip
     let net = Net::start().await;
     let stop = CancellationToken::new();
     let mut changed = net.ee.subscribe();
-    let running = cresset_tasks::spawn(net.ee.alerts.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(net.ee.alerts.clone().run_background_work(stop.clone()));
     let alert = net.at.alert(form("green", &[])).await;
     net.sync();
     let story = async {
@@ -173,11 +173,11 @@ async fn an_erased_value_does_not_return_in_an_alert_or_its_update() {
     let reason = "request 7".to_owned();
     let request =
         SubjectEraseRequest { value, rest: Default::default(), reason, objects: Vec::new(), items: Default::default() };
-    block_in_place(|| net.gateway.hub.services.subjects.erase(&request, 1_001)).unwrap();
+    block_in_place(|| net.gateway.hub.services.subjects.erase_or_correct_value(&request, 1_001)).unwrap();
 
     let text = "Registered by Joan Canary".to_owned();
     let first = net.at.send(&operator(), AlertForm { title: text.clone(), ..form("green", &[]) }).await;
-    let next = net.at.update(&operator(), alert, UpdateForm { note: text, ..UpdateForm::default() }).await;
+    let next = net.at.send_update(&operator(), alert, UpdateForm { note: text, ..UpdateForm::default() }).await;
     for refused in [first, next] {
         let message = refused.unwrap_err().to_string();
         assert!(message.contains("was erased") && !message.contains("Canary"), "{message}");

@@ -105,7 +105,7 @@ impl Hub {
 
     /// Does what the background task would.
     fn settle(&self) {
-        while block_in_place(|| self.log_steps_and_send_receipt()).unwrap() {}
+        while block_in_place(|| self.run_maintenance_round()).unwrap() {}
     }
 
     /// Returns the logged alert steps, each with whether it concerns an early warning.

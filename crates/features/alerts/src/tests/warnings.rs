@@ -108,7 +108,7 @@ async fn a_higher_severity_asks_for_a_new_acknowledgement() {
     net.sync();
     net.at.acknowledge(&operator(), alert).await.unwrap();
     net.ee
-        .update(&operator(), alert, UpdateForm { severity: "critical".into(), ..UpdateForm::default() })
+        .send_update(&operator(), alert, UpdateForm { severity: "critical".into(), ..UpdateForm::default() })
         .await
         .unwrap();
     net.sync();

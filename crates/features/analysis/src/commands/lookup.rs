@@ -47,7 +47,7 @@ pub struct LookupArguments {
 }
 
 /// Runs `cresset lookup`.
-pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) -> CommandResult {
+pub fn run_lookup_command(client: &ControlClient, arguments: &LookupArguments, output: Output) -> CommandResult {
     let LookupArguments { value, tag, topic, name, navigator_layer, domain, limit, account } = arguments.clone();
     if navigator_layer {
         let request = LayerRequest { topic: topic.unwrap_or_default(), domain };
@@ -79,7 +79,7 @@ fn format_profile(profile: &SubjectProfile) -> String {
 
     let mut sections = build_reporter_table(profile).render_section("Reported by");
     sections += &build_sighting_table(profile).render_section("Sightings");
-    sections += &build_seen_with_table(profile).render_section("Seen with");
+    sections += &build_co_occurrence_table(profile).render_section("Seen with");
     sections += &build_object_table(profile).render_section("Objects");
 
     let identity = profile.entity.as_ref().map(format_entity_identity).unwrap_or_default();
@@ -115,7 +115,7 @@ fn build_sighting_table(profile: &SubjectProfile) -> Table {
 }
 
 /// Lists the topics, by kind, and the values that occur together with the profile's subject.
-fn build_seen_with_table(profile: &SubjectProfile) -> Table {
+fn build_co_occurrence_table(profile: &SubjectProfile) -> Table {
     let mut table = Table::new(4);
     let has_technique_section = profile.entity.as_ref().is_some_and(|entity| !entity.reported_techniques.is_empty());
 

@@ -56,7 +56,7 @@ pub struct AliasArguments {
 }
 
 /// Runs `cresset reference`.
-pub fn run(client: &ControlClient, command: &ReferenceCommand, output: Output) -> CommandResult {
+pub fn run_reference_command(client: &ControlClient, command: &ReferenceCommand, output: Output) -> CommandResult {
     let status: ReferenceStatus = match command {
         ReferenceCommand::Import { file, force } => {
             let query = QueryStringBuilder::default().with_parameter("force", force.then_some(true));

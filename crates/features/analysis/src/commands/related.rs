@@ -22,7 +22,7 @@ pub struct RelatedArguments {
 }
 
 /// Runs `cresset related`.
-pub fn run(client: &ControlClient, arguments: &RelatedArguments, output: Output) -> CommandResult {
+pub fn run_related_command(client: &ControlClient, arguments: &RelatedArguments, output: Output) -> CommandResult {
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
     let response: RelatedObjects =
         client.post(RELATED_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
@@ -67,13 +67,13 @@ fn format_related_object(hit: &RelatedObject) -> String {
 /// Adds the score of a related object, and what it shares.
 fn add_overlap_rows(facts: &mut Table, hit: &RelatedObject) {
     facts.add_row(["score", &format!("{:.2}, for {}", hit.score, hit.describe_overlap())]);
-    for (number, reason) in hit.iter_significant_reasons().enumerate() {
+    for (number, reason) in hit.iter_non_technique_reasons().enumerate() {
         let heading = if number == 0 { "shares" } else { "" };
         facts.add_row([heading, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
     }
 
     // The response lists only the rarest shared values and names, and counts the rest.
-    let unlisted = (hit.shared_values + hit.shared_names).saturating_sub(hit.iter_significant_reasons().count());
+    let unlisted = (hit.shared_values + hit.shared_names).saturating_sub(hit.iter_non_technique_reasons().count());
     if unlisted > 0 {
         facts.add_row(["", &format!("and {unlisted} more")]);
     }

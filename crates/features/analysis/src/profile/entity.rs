@@ -71,12 +71,12 @@ impl EntityProfile {
     pub(super) fn new(catalogue: &ReferenceCatalogue, topic: &Topic, seen_with: &[Mention]) -> Self {
         let mut profile = Self {
             topic: format_topic(&catalogue.canonical_topic(topic)),
-            notice: catalogue.missing_catalogue_notice(topic.kind),
+            notice: catalogue.describe_missing_catalogue(topic.kind),
             ..Self::default()
         };
 
         // An ambiguous name offers the entities that it can mean.
-        let candidates = catalogue.resolve(topic);
+        let candidates = catalogue.find_matching_entities(topic);
         if candidates.len() > 1 {
             profile.candidates = format_entity_topics(&candidates);
         }
@@ -88,7 +88,7 @@ impl EntityProfile {
 
         // Reported techniques need a catalogue too, so say if that one is missing.
         if profile.notice.is_none() && !profile.reported_techniques.is_empty() {
-            profile.notice = catalogue.missing_catalogue_notice(TopicKind::Technique);
+            profile.notice = catalogue.describe_missing_catalogue(TopicKind::Technique);
         }
         profile
     }
@@ -110,7 +110,7 @@ impl EntityProfile {
                 own_technique = Some(TechniqueUse::new(catalogue, &entity.topic, 0));
             }
         }
-        let techniques = Vec::from_iter(self.techniques().chain(&own_technique));
+        let techniques = Vec::from_iter(self.iter_distinct_techniques().chain(&own_technique));
         self.tactics = collect_tactics(catalogue, &techniques);
     }
 
@@ -123,7 +123,7 @@ impl EntityProfile {
         self.aliases = entity.aliases.clone();
 
         self.parent = catalogue.find_parent_technique(entity).map(|parent| format_topic(&parent.topic));
-        self.sub_techniques = format_entity_topics(&catalogue.sub_techniques(entity));
+        self.sub_techniques = format_entity_topics(&catalogue.list_sub_techniques(entity));
         self.used_by = format_entity_topics(&catalogue.list_entities_using(entity));
 
         self.uses_from = entity.uses_from.clone();
@@ -140,7 +140,7 @@ impl EntityProfile {
     }
 
     /// Each technique once: those of catalogues, then those that only reports state.
-    pub fn techniques(&self) -> impl Iterator<Item = &TechniqueUse> {
+    pub fn iter_distinct_techniques(&self) -> impl Iterator<Item = &TechniqueUse> {
         self.catalogue_techniques
             .iter()
             .chain(self.reported_techniques.iter().filter(|technique| !self.is_in_catalogue(technique)))
@@ -183,7 +183,7 @@ fn collect_tactics(catalogue: &ReferenceCatalogue, techniques: &[&TechniqueUse])
     for TechniqueUse { domain, tactics: ids, .. } in techniques {
         for id in ids {
             if !tactics.iter().any(|known| known.id == *id && known.domain == *domain) {
-                let name = cresset_ui::text::sentence(id.replace('-', " "));
+                let name = cresset_ui::text::capitalise_first_letter(id.replace('-', " "));
                 tactics.push(Tactic { domain: domain.clone(), id: id.clone(), name });
             }
         }

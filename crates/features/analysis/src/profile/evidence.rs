@@ -52,7 +52,7 @@ impl ProfileEvidence {
         }
 
         for sighting in &sightings {
-            self.count_sighting(context, sighting);
+            self.add_sighting_to_tally(context, sighting);
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ impl ProfileEvidence {
         for indicator in matching.into_iter().filter(|indicator| indicator.to_detect) {
             let Some(value) = find_covering_value(subject, &indicator).cloned() else { continue };
 
-            let report = IndicatorReport::from_indicator(&indicator, reader.reported_at(handle)?);
+            let report = IndicatorReport::from_indicator(&indicator, reader.load_report_time(handle)?);
             let summary = summaries.get(&indicator.uuid).copied().unwrap_or_default();
             self.add_report(object, report.with_sightings(summary));
 
@@ -103,7 +103,7 @@ impl ProfileEvidence {
         self.reports.push((self.holders.len() - 1, report));
     }
 
-    fn count_sighting(
+    fn add_sighting_to_tally(
         &mut self,
         context: &GatewayContext,
         VisibleSighting { reported, is_attributable }: &VisibleSighting,
@@ -130,7 +130,7 @@ impl ProfileEvidence {
         self.sightings.entry(key).or_insert_with(|| SightingTally { country, this_hub, ..SightingTally::default() })
     }
 
-    pub(super) fn sightings(&self) -> Vec<SightingTally> {
+    pub(super) fn list_sighting_tallies(&self) -> Vec<SightingTally> {
         self.sightings.values().cloned().collect()
     }
 

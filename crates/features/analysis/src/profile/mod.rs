@@ -124,7 +124,7 @@ pub fn build_profile(
     request: &ProfileRequest,
 ) -> Result<SubjectProfile, AnalysisError> {
     let subject = ProfileSubject::from_request(request)?;
-    let limit = read_list_limit(request)?;
+    let limit = resolve_list_limit(request)?;
 
     // Read the objects that contain the subject.
     let reader = &reader.with_all_formats().for_unmarked_output();
@@ -132,7 +132,7 @@ pub fn build_profile(
     let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
 
     // Gather the grounds for a verdict: lists of harmless values, the score, and known exploitation.
-    let guard = context.publisher.benign().current_guard();
+    let guard = context.publisher.benign().get_or_rebuild_guard();
     let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
     let assessment = scan.evidence.assess_subject(context, reader, scan.more)?;
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
@@ -171,7 +171,7 @@ pub fn build_profile(
         sources: sources.count_sources(),
         reporters,
         days,
-        sightings: scan.evidence.sightings(),
+        sightings: scan.evidence.list_sighting_tallies(),
         seen_with_topics,
         seen_with_values: scan.seen_with.list_top_values(&guard),
         objects: scan.rows,
@@ -180,7 +180,7 @@ pub fn build_profile(
 }
 
 /// Returns how many objects the profile is to list, and refuses a number above the maximum.
-fn read_list_limit(request: &ProfileRequest) -> Result<usize, AnalysisError> {
+fn resolve_list_limit(request: &ProfileRequest) -> Result<usize, AnalysisError> {
     let limit = request.limit.unwrap_or(LISTED);
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
@@ -211,7 +211,7 @@ fn scan_objects<'c>(
         let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
 
         // Reference works such as ATT&CK, and texts copied from them, describe a subject without reporting it.
-        if reader.is_catalogue(&object) || is_only_in_copied_text(context, subject, &topic_matcher, &object) {
+        if reader.detect_and_remember_catalogue(&object) || is_only_in_copied_text(context, subject, &topic_matcher, &object) {
             return Ok(ControlFlow::Continue(()));
         }
 
@@ -285,7 +285,7 @@ fn decide_verdict(
 
     // Only a value that some object marks for detection has an assessment.
     if let Some(assessment) = assessment {
-        return verdict_from_assessment(&assessment, &summary);
+        return derive_verdict_and_explanation(&assessment, &summary);
     }
 
     if !exploited_lists.is_empty() {
@@ -370,7 +370,7 @@ fn describe_exploitation(
     Ok((sources, sentences))
 }
 
-fn verdict_from_assessment(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
+fn derive_verdict_and_explanation(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
     let Some(exclusion) = assessment.exclusion_reason(RECOMMENDED_MIN_SCORE) else {
         return (ProfileVerdict::Active, format!("{reported} It is marked for detection."));
     };

@@ -95,7 +95,7 @@ impl<T: Ord> CooccurrenceCounts<T> {
 
 impl<'c> Cooccurrences<'c> {
     pub(super) fn new(catalogue: &'c ReferenceCatalogue, topic: Option<Topic>) -> Self {
-        let terms = topic.iter().flat_map(|topic| catalogue.build_stated_terms(topic));
+        let terms = topic.iter().flat_map(|topic| catalogue.build_explicit_topic_terms(topic));
         let sought = terms.filter_map(|term| if let SearchTerm::Topic(topic) = term { Some(topic) } else { None });
         Self {
             catalogue,
@@ -126,14 +126,14 @@ impl<'c> Cooccurrences<'c> {
         self.units += view.units().len();
         self.objects += 1;
 
-        let contents = self.read_contents(subject, matcher, schema, view);
-        let subject_names = self.count_other_topics(&contents);
+        let contents = self.collect_contents_and_record_names(subject, matcher, schema, view);
+        let subject_names = self.tally_topics_and_extract_subject_names(&contents);
         self.values.add(contents.values);
         if subject_names.is_empty() { Vec::from_iter(contents.subject_tag) } else { subject_names }
     }
 
     /// Counts an object's topics other than the subject. Returns the names of those that stand for the subject.
-    fn count_other_topics(&mut self, contents: &ObjectContents) -> Vec<String> {
+    fn tally_topics_and_extract_subject_names(&mut self, contents: &ObjectContents) -> Vec<String> {
         let subject_spellings =
             self.topic.as_ref().map(|topic| self.catalogue.list_spellings(topic)).unwrap_or_default();
 
@@ -162,7 +162,7 @@ impl<'c> Cooccurrences<'c> {
     ///
     /// The subject is what the user has looked up. Values are observables such as addresses, and topics are names
     /// such as actors or techniques. The object is read one part (unit) at a time.
-    fn read_contents(
+    fn collect_contents_and_record_names(
         &mut self,
         subject: &ProfileSubject,
         matcher: &TermMatcher<'_>,

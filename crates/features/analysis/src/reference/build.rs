@@ -37,8 +37,8 @@ pub(super) fn build_catalogue(mut sources: Vec<ReferenceSource>, decisions: Vec<
     for decision in &decisions {
         builder.apply_alias_decision(decision);
     }
-    builder.resolve_shared_aliases();
-    builder.mark_shared_aliases();
+    builder.assign_shared_aliases_to_attack_groups();
+    builder.annotate_and_sort_aliases();
     ReferenceCatalogue {
         sources: sources.iter().map(ReferenceSourceStatus::from_source).collect(),
         ..builder.catalogue
@@ -66,7 +66,7 @@ impl CatalogueBuilder {
 
         // The other clusters of a galaxy may still join an entity through an alias, as "Sofacy" is one of "APT28".
         // A record that finds no position becomes a new entity.
-        let similar = if source.is_galaxy() { self.match_clusters(&unmatched, source) } else { BTreeMap::new() };
+        let similar = if source.is_galaxy() { self.match_clusters_to_entities(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
             let position = similar.get(key).copied().or_else(|| self.find_group_for_cluster(record, source));
             self.merge_or_create_entity(position, key, record, source);
@@ -136,7 +136,7 @@ impl CatalogueBuilder {
     }
 
     /// Pairs clusters with entities that their galaxy does not describe yet, by the number of names that they share.
-    fn match_clusters(&self, clusters: &[KeyedRecord<'_>], source: &ReferenceSource) -> BTreeMap<String, usize> {
+    fn match_clusters_to_entities(&self, clusters: &[KeyedRecord<'_>], source: &ReferenceSource) -> BTreeMap<String, usize> {
         let mut claims = BTreeMap::<usize, Vec<(usize, &String)>>::new();
         for (key, record) in clusters.iter().filter(|(_, record)| record.kind != TopicKind::Technique) {
             if let Some((shared_names, position)) = self.find_closest_entity(record, source) {
@@ -201,7 +201,7 @@ impl CatalogueBuilder {
         if groups.next().is_some() { None } else { Some(group) }
     }
 
-    fn resolve_shared_aliases(&mut self) {
+    fn assign_shared_aliases_to_attack_groups(&mut self) {
         let shared = self.catalogue.by_alias.iter().filter(|(_, positions)| positions.len() > 1);
         let settled = shared.filter_map(|(key, _)| Some((key.clone(), BTreeSet::from([self.find_attack_group(key)?]))));
         let settled = Vec::from_iter(settled);
@@ -307,7 +307,7 @@ impl CatalogueBuilder {
         let topic = Topic::parse(&decision.topic)?;
         let kind = topic.kind;
         let alias = name_identity_key(kind, &decision.alias)?;
-        let positions = self.catalogue.find_positions(topic_identity_key(&topic));
+        let positions = self.catalogue.find_entity_indices(topic_identity_key(&topic));
         let known = if positions.len() == 1 { positions.first().copied() } else { None };
 
         if decision.added {
@@ -330,12 +330,12 @@ impl CatalogueBuilder {
     }
 
     /// Records for each alias the other entities that it can mean, and sorts each entity's aliases.
-    fn mark_shared_aliases(&mut self) {
+    fn annotate_and_sort_aliases(&mut self) {
         for position in 0..self.catalogue.entities.len() {
             let catalogue = &self.catalogue;
             let Some(entity) = catalogue.entities.get(position) else { continue };
             let others = |alias: &EntityAlias| {
-                let meant = name_identity_key(entity.topic.kind, &alias.name).map(|key| catalogue.find_positions(&key));
+                let meant = name_identity_key(entity.topic.kind, &alias.name).map(|key| catalogue.find_entity_indices(&key));
                 let others = meant.into_iter().flatten().filter(|other| *other != position);
                 Vec::from_iter(others.filter_map(|other| Some(catalogue.entities.get(other)?.topic.name.clone())))
             };

@@ -39,13 +39,13 @@ pub struct ReferenceCatalogue {
 
 impl ReferenceCatalogue {
     /// The entities that a spelling can mean: by id or preferred name, or else by alias. None for an unknown name.
-    pub fn resolve(&self, topic: &Topic) -> Vec<&Entity> {
-        self.get_entities(self.find_positions(topic_identity_key(topic)))
+    pub fn find_matching_entities(&self, topic: &Topic) -> Vec<&Entity> {
+        self.get_entities(self.find_entity_indices(topic_identity_key(topic)))
     }
 
     /// The entity that a spelling means, unless it is unknown or ambiguous.
     pub fn find_entity(&self, topic: &Topic) -> Option<&Entity> {
-        into_single_entity(self.resolve(topic))
+        into_single_entity(self.find_matching_entities(topic))
     }
 
     /// The actors, malware or campaigns that a bare name can mean. Preferred names hide aliases, and actors come first.
@@ -53,7 +53,7 @@ impl ReferenceCatalogue {
         let topics = Vec::from_iter(NAMED_KINDS.into_iter().filter_map(|kind| Topic::new(kind, name)));
         let preferred =
             self.get_entities(topics.iter().filter_map(|topic| self.by_name.get(topic_identity_key(topic)).copied()));
-        if preferred.is_empty() { topics.iter().flat_map(|topic| self.resolve(topic)).collect() } else { preferred }
+        if preferred.is_empty() { topics.iter().flat_map(|topic| self.find_matching_entities(topic)).collect() } else { preferred }
     }
 
     /// The preferred topic of the entity that a spelling means; the spelling itself if it is unknown or ambiguous.
@@ -68,15 +68,15 @@ impl ReferenceCatalogue {
         BTreeSet::from_iter(topics.flat_map(list_topic_variants)).into_iter().collect()
     }
 
-    /// The alternative terms that find the reports about a topic: those that [state it](Self::build_stated_terms), and for an actor those
+    /// The alternative terms that find the reports about a topic: those that [state it](Self::build_explicit_topic_terms), and for an actor those
     /// whose title or names contain a name that can hardly mean anything else.
     pub fn build_search_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
-        let mut terms = self.build_stated_terms(topic);
+        let mut terms = self.build_explicit_topic_terms(topic);
         if topic.kind != TopicKind::Actor || CveId::read(&topic.name).is_some() {
             return terms;
         }
         if let Some(entity) = self.find_entity(topic) {
-            terms.extend(self.list_title_names(entity).iter().map(String::as_str).filter_map(to_headline_term));
+            terms.extend(self.list_names_to_match_in_titles(entity).iter().map(String::as_str).filter_map(to_headline_term));
             return terms;
         }
 
@@ -89,9 +89,9 @@ impl ReferenceCatalogue {
     }
 
     /// The names by which a title can be said to be about an actor or malware.
-    pub(super) fn list_title_names(&self, entity: &Entity) -> Vec<String> {
+    pub(super) fn list_names_to_match_in_titles(&self, entity: &Entity) -> Vec<String> {
         if entity.topic.kind != TopicKind::Actor {
-            return list_malware_title_names(entity);
+            return list_distinctive_malware_names(entity);
         }
         let preferred = entity.topic.name.as_str();
         let mut names = self.list_distinctive_actor_names(entity);
@@ -129,9 +129,9 @@ impl ReferenceCatalogue {
     }
 
     /// The alternative terms of the objects that state a topic: its spellings and UUIDs, and those of its sub-techniques.
-    pub fn build_stated_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
+    pub fn build_explicit_topic_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
         let entity = self.find_entity(topic);
-        let children = entity.map(|entity| self.sub_techniques(entity)).unwrap_or_default();
+        let children = entity.map(|entity| self.list_sub_techniques(entity)).unwrap_or_default();
         let mut topics = BTreeSet::from_iter(self.list_spellings(topic));
         let assumed = list_possible_sub_techniques(topic, entity, &topics);
         topics.extend(children.iter().flat_map(|child| self.list_spellings(&child.topic)).chain(assumed));
@@ -150,9 +150,9 @@ impl ReferenceCatalogue {
         terms
     }
 
-    /// The [terms](Self::build_stated_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
+    /// The [terms](Self::build_explicit_topic_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
     pub fn build_name_terms(&self, name: &str) -> Vec<SearchTerm> {
-        self.find_entity_by_name(name).map(|entity| self.build_stated_terms(&entity.topic)).unwrap_or_default()
+        self.find_entity_by_name(name).map(|entity| self.build_explicit_topic_terms(&entity.topic)).unwrap_or_default()
     }
 
     /// The entity that a bare name means. An actor goes before the malware that is named after it.
@@ -169,7 +169,7 @@ impl ReferenceCatalogue {
     }
 
     /// The sub-techniques of a technique, in the order of their ids.
-    pub fn sub_techniques(&self, parent: &Entity) -> Vec<&Entity> {
+    pub fn list_sub_techniques(&self, parent: &Entity) -> Vec<&Entity> {
         let is_child =
             |entity: &&Entity| entity.topic.key().rsplit_once('.').is_some_and(|parts| parts.0 == parent.topic.key());
         sort_by_topic(self.entities().filter(is_child))
@@ -203,13 +203,13 @@ impl ReferenceCatalogue {
 
     /// Offers the entities that a spelling can mean, if there are several.
     pub fn describe_ambiguity(&self, topic: &Topic) -> Option<String> {
-        let names = Vec::from_iter(sort_by_topic(self.resolve(topic)).iter().map(|entity| entity.topic.name.as_str()));
+        let names = Vec::from_iter(sort_by_topic(self.find_matching_entities(topic)).iter().map(|entity| entity.topic.name.as_str()));
         let advice = "Only objects with this very name match; search for one of those to get its reports.";
         (names.len() > 1).then(|| format!("{} can mean {}. {advice}", topic.name, names.join(" or ")))
     }
 
     /// Says how to load a catalogue, if none describes anything of this kind.
-    pub fn missing_catalogue_notice(&self, kind: TopicKind) -> Option<String> {
+    pub fn describe_missing_catalogue(&self, kind: TopicKind) -> Option<String> {
         let missing = match kind {
             _ if self.entities().any(|entity| entity.topic.kind == kind && !entity.sources.is_empty()) => return None,
             TopicKind::Technique => {
@@ -223,7 +223,7 @@ impl ReferenceCatalogue {
         Some(format!("{missing}. An operator can load ATT&CK or a MISP galaxy with `cresset reference import FILE`."))
     }
 
-    pub(super) fn find_positions(&self, identity: &str) -> BTreeSet<usize> {
+    pub(super) fn find_entity_indices(&self, identity: &str) -> BTreeSet<usize> {
         match self.by_name.get(identity) {
             Some(position) => BTreeSet::from([*position]),
             None => self.by_alias.get(identity).cloned().unwrap_or_default(),
@@ -236,7 +236,7 @@ impl ReferenceCatalogue {
 }
 
 /// Lists the names by which a title can be said to be about malware.
-fn list_malware_title_names(entity: &Entity) -> Vec<String> {
+fn list_distinctive_malware_names(entity: &Entity) -> Vec<String> {
     // The galaxies of malware have too many ordinary words to list them. So a single plain word counts only as the
     // preferred name of an entry in ATT&CK.
     let word_chars_min = |name: &str| {

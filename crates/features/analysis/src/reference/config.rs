@@ -34,7 +34,7 @@ impl ReferenceConfig {
         SourceLocation::parse(self.url.as_deref(), self.file.as_deref())
     }
 
-    pub(super) fn interval(&self) -> u64 {
+    pub(super) fn polling_interval_s(&self) -> u64 {
         polling_interval(self.every, self.file.as_deref(), URL_EVERY_S)
     }
 }

@@ -37,8 +37,8 @@ pub(super) struct ReferenceConnector {
 impl Connector for ReferenceConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match self.config.parse_location().map_err(Problem::new)? {
-            SourceLocation::File(path) => self.loaded = Some(block_in_place(|| self.load_file_if_changed(path))?),
-            SourceLocation::Download(url) => self.download(&url).await?,
+            SourceLocation::File(path) => self.loaded = Some(block_in_place(|| self.import_file_if_changed(path))?),
+            SourceLocation::Download(url) => self.download_and_import(&url).await?,
         }
         Ok(StepProgress::Idle)
     }
@@ -47,13 +47,13 @@ impl Connector for ReferenceConnector {
 impl ReferenceConnector {
     pub(super) fn new(hub: &HubInfo, config: ReferenceConfig, catalogues: ReferenceStore) -> Self {
         let schedule =
-            ConnectorSchedule::from_interval_s(config.interval()).with_retry_max(config.interval().min(RETRY_MAX_S));
+            ConnectorSchedule::from_interval_s(config.polling_interval_s()).with_retry_max(config.polling_interval_s().min(RETRY_MAX_S));
         let handle = ConnectorHandle::new(hub, "reference", &config.name, ConnectorDirection::Pull, schedule);
         Self { config, catalogues, handle, loaded: None }
     }
 
     /// Loads the file if it has changed. The metadata is read first, so that a concurrent change is detected on the next run.
-    fn load_file_if_changed(&self, path: &Path) -> Result<FileSizeAndMtime, ConnectorFailure> {
+    fn import_file_if_changed(&self, path: &Path) -> Result<FileSizeAndMtime, ConnectorFailure> {
         let hint = "the hub's system user must be able to read the file";
         let unreadable = |error: io::Error| Problem::hinted(format!("cannot read `{}`: {error}", path.display()), hint);
         let metadata = path.metadata().map_err(unreadable)?;
@@ -68,10 +68,10 @@ impl ReferenceConnector {
         Ok(stamp)
     }
 
-    async fn download(&self, url: &Url) -> Result<(), ConnectorFailure> {
+    async fn download_and_import(&self, url: &Url) -> Result<(), ConnectorFailure> {
         // A new client for each run picks up renewed certificates.
         let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
-        let request = remote.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
+        let request = remote.build_request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
         let response = remote.send(request, FILE_BYTES_MAX).await?;
         if response.status != StatusCode::OK {
             let hint = "check `url`; if the server blocks this machine, use a mirror or `file`";

@@ -33,11 +33,11 @@ struct BodyReader {
     chunk: Bytes,
 }
 
-pub(super) fn routes(store: ReferenceStore) -> Router {
+pub(super) fn build_router(store: ReferenceStore) -> Router {
     Router::new()
         .route("/v1/reference", get(handle_status).post(handle_import))
         .route("/v1/reference/aliases", post(handle_alias_decision))
-        .route("/v1/reference/{name}/remove", post(handle_remove))
+        .route("/v1/reference/{name}/remove", post(handle_remove_catalogue))
         .with_state(store)
 }
 
@@ -78,7 +78,7 @@ async fn handle_import(
     Ok(Json(result))
 }
 
-async fn handle_remove(
+async fn handle_remove_catalogue(
     State(store): State<ReferenceStore>,
     Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,

@@ -6,7 +6,7 @@ use cresset_interop::words::{NormalisedWords, Phrase, each_word};
 
 use super::catalogue::{ReferenceCatalogue, to_headline_term};
 use super::entity::Entity;
-use super::generic::is_generic;
+use super::generic::is_generic_name;
 use super::spelling::{TITLE_NAME_CHARS_MIN, is_invented_name, list_tag_spellings};
 
 /// Maximum number of words that are read of a title or tag, and of words in a name.
@@ -43,15 +43,15 @@ impl ReferenceCatalogue {
         let is_in_text = |known: &String| Phrase::of(known).is_some_and(|phrase| text.contain(&phrase));
 
         let is_meant =
-            self.list_title_names(entity).iter().any(is_name) || build_malware_phrases(entity).iter().any(is_in_text);
-        if is_meant && !is_generic(name) { Some(entity.topic.clone()) } else { None }
+            self.list_names_to_match_in_titles(entity).iter().any(is_name) || build_malware_phrases(entity).iter().any(is_in_text);
+        if is_meant && !is_generic_name(name) { Some(entity.topic.clone()) } else { None }
     }
 
     /// The terms of the reports that share a name. Titles count only for names that can hardly mean anything else.
     pub(crate) fn build_correlation_terms(&self, topic: &Topic) -> EntityTerms {
         let names = match self.find_entity(topic) {
             Some(entity) => {
-                let mut names = self.list_title_names(entity);
+                let mut names = self.list_names_to_match_in_titles(entity);
                 if !names.contains(&entity.topic.name) {
                     names.extend(build_malware_phrases(entity));
                 }
@@ -59,7 +59,7 @@ impl ReferenceCatalogue {
             }
             None => Vec::from_iter(is_invented_name(&topic.name).then(|| topic.name.clone())),
         };
-        let mut terms = self.build_stated_terms(topic);
+        let mut terms = self.build_explicit_topic_terms(topic);
         terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
         terms.extend(names.iter().map(String::as_str).filter_map(to_headline_term));
         EntityTerms { topic: self.canonical_topic(topic), terms }
@@ -67,7 +67,7 @@ impl ReferenceCatalogue {
 
     /// A plain tag that no catalogue knows, if it is a coined word that the title repeats. Such a tag names the subject of the
     /// report, usually a new family of malware.
-    pub(crate) fn parse_subject_tag(&self, tag: &str, title: &str) -> Option<Topic> {
+    pub(crate) fn infer_malware_from_tag(&self, tag: &str, title: &str) -> Option<Topic> {
         let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && is_invented_name(tag);
         if is_subject && self.find_entities_by_name(tag).is_empty() {
             Topic::new(TopicKind::Malware, tag)
@@ -79,9 +79,9 @@ impl ReferenceCatalogue {
     /// Whether both lists have known actors, and none of the first shares a name with one of the second.
     pub(crate) fn are_different_actors(&self, one: &[Topic], other: &[Topic]) -> bool {
         let [one, other] =
-            [one, other].map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.resolve(topic))));
+            [one, other].map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.find_matching_entities(topic))));
         let overlaps =
-            |one: &Entity| other.iter().any(|other| includes_entity(one, other) || includes_entity(other, one));
+            |one: &Entity| other.iter().any(|other| equals_or_shares_name(one, other) || equals_or_shares_name(other, one));
         !one.is_empty() && !other.is_empty() && !one.iter().copied().any(overlaps)
     }
 }
@@ -97,6 +97,6 @@ fn build_malware_phrases(entity: &Entity) -> Vec<String> {
 }
 
 /// Whether `whole` is `part`, or has one of its names as an alias.
-fn includes_entity(whole: &Entity, part: &Entity) -> bool {
+fn equals_or_shares_name(whole: &Entity, part: &Entity) -> bool {
     whole.topic == part.topic || whole.aliases.iter().any(|alias| alias.also_means.contains(&part.topic.name))
 }

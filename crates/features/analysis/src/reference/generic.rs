@@ -34,7 +34,7 @@ const FILE_EXTENSIONS: &str = "\
     txt vbs xls xlsm xlsx zip";
 
 /// Whether a name is like `Unknown Actors`, `Custom Backdoor` or `2.exe`.
-pub(super) fn is_generic(name: &str) -> bool {
+pub(super) fn is_generic_name(name: &str) -> bool {
     let mut words = Vec::new();
     each_word(name, |word, _| words.push(word.to_owned()));
     // A number tells unknown things apart: `Unidentified 042`.
@@ -58,10 +58,10 @@ mod tests {
     fn placeholders_categories_and_file_names_are_generic() {
         for name in ["unknown", "Unnamed Heron Actor", "Trojan", "Web Shell", "Russian state-sponsored actors", "2.EXE"]
         {
-            assert!(is_generic(name), "{name}");
+            assert!(is_generic_name(name), "{name}");
         }
         for name in ["APT32", "Unidentified 042", "Heron Ransomware", "Agent.BTZ", "BackdoorHeron"] {
-            assert!(!is_generic(name), "{name}");
+            assert!(!is_generic_name(name), "{name}");
         }
     }
 }

@@ -61,7 +61,7 @@ impl HubFeature for ReferenceGateway {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self.catalogues.clone())
+        control::build_router(self.catalogues.clone())
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -65,7 +65,7 @@ impl ReferenceSource {
     }
 
     /// Keeps the later of two versions of an entry.
-    pub(super) fn add_record(&mut self, key: String, record: ReferenceRecord) {
+    pub(super) fn insert_record_unless_older(&mut self, key: String, record: ReferenceRecord) {
         if self.records.get(&key).is_none_or(|known| known.modified <= record.modified) {
             self.records.insert(key, record);
         }
@@ -73,7 +73,7 @@ impl ReferenceSource {
 
     /// Adds a partial copy of the same catalogue.
     pub(super) fn merge(&mut self, part: Self) {
-        part.records.into_iter().for_each(|(key, record)| self.add_record(key, record));
+        part.records.into_iter().for_each(|(key, record)| self.insert_record_unless_older(key, record));
         part.uses.into_iter().for_each(|(user, used)| self.uses.entry(user).or_default().extend(used));
         self.successors.extend(part.successors);
         self.tactics.extend(part.tactics);

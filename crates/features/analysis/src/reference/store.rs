@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::build::build_catalogue;
 use super::catalogue::{NAMED_KINDS, ReferenceCatalogue};
 use super::entity::{AliasDecision, format_topic, name_identity_key, topic_identity_key};
-use super::parse::parse;
+use super::parse::parse_catalogue_file;
 use super::source::{LINKS_MAX, RECORDS_MAX, ReferenceSource, trim_and_validate_name};
 use super::types::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 use crate::error::quote_input;
@@ -69,12 +69,12 @@ impl ReferenceStore {
     ///
     /// A catalogue is reference data such as MITRE ATT&CK. The response counts the entries added and removed.
     pub fn import(&self, file: impl Read, force: bool) -> Result<ReferenceImportResponse, ServiceError> {
-        let file = parse(file).map_err(import_refused_error)?;
+        let file = parse_catalogue_file(file).map_err(import_refused_error)?;
         let complete = file.is_complete;
 
         // Compare the file with what is loaded, one import at a time.
         let _writing = WRITING.lock();
-        let old = self.load_or_start_source(&file.name)?;
+        let old = self.load_source_or_empty(&file.name)?;
         let added = file.records.keys().filter(|key| !old.records.contains_key(*key)).count();
         let removed = old.records.keys().filter(|key| complete && !file.records.contains_key(*key)).count();
 
@@ -87,7 +87,7 @@ impl ReferenceStore {
         // Importing the same file again changes nothing, not even the time of loading.
         if new != old {
             new.loaded = self.hub.now().0;
-            self.write_row(format!("{SOURCES}{}", new.name), Some(&new))?;
+            self.write_row_and_renew_revision(format!("{SOURCES}{}", new.name), Some(&new))?;
         }
         let catalogue = ReferenceSourceStatus::from_source(&new);
 
@@ -98,7 +98,7 @@ impl ReferenceStore {
     }
 
     /// Loads the catalogue `name`, or starts an empty one if there is room for another.
-    fn load_or_start_source(&self, name: &str) -> Result<ReferenceSource, ServiceError> {
+    fn load_source_or_empty(&self, name: &str) -> Result<ReferenceSource, ServiceError> {
         if let Some(source) = self.load_source(name)? {
             return Ok(source);
         }
@@ -119,7 +119,7 @@ impl ReferenceStore {
             let unknown = ServiceError::not_found_with_message(format!("no catalogue is named {}", quote_input(name)));
             return Err(unknown.with_hint("`cresset reference list` shows the names"));
         }
-        self.write_row(format!("{SOURCES}{name}"), None::<&()>)?;
+        self.write_row_and_renew_revision(format!("{SOURCES}{name}"), None::<&()>)?;
         Ok(self.load_catalogue()?.status())
     }
 
@@ -149,17 +149,17 @@ impl ReferenceStore {
 
         // With no earlier decision to take back, check the action against the aliases that the catalogues list.
         if !was_decided {
-            check_first_decision(request.action, &topic, &alias, is_alias)?;
+            check_action_has_target(request.action, &topic, &alias, is_alias)?;
         }
 
         append_decision_unless_reset(&mut decisions, request.action, &topic, alias)?;
 
         // Save the decisions, and rebuild the merged catalogue with them.
-        self.write_row(ALIASES.to_owned(), Some(&decisions))?;
+        self.write_row_and_renew_revision(ALIASES.to_owned(), Some(&decisions))?;
         Ok(self.load_catalogue()?.status())
     }
 
-    fn write_row(&self, key: String, value: Option<&impl Serialize>) -> Result<(), ServiceError> {
+    fn write_row_and_renew_revision(&self, key: String, value: Option<&impl Serialize>) -> Result<(), ServiceError> {
         let row = value.map(serde_json::to_vec).transpose().map_err(ServiceError::internal)?;
         let revision = uuid::Uuid::new_v4().as_bytes().to_vec();
         Ok(self.rows.commit_changes([(key, row), (REVISION.to_owned(), Some(revision))])?)
@@ -216,7 +216,7 @@ fn parse_alias(topic: &Topic, text: &str) -> Result<(String, String), ServiceErr
 }
 
 /// Checks an action on an alias that no operator has decided on: it must have something to reset or to reject.
-fn check_first_decision(
+fn check_action_has_target(
     action: AliasAction,
     topic: &Topic,
     alias: &str,
@@ -263,7 +263,7 @@ fn check_room_for_decision(decisions: &[AliasDecision]) -> Result<(), ServiceErr
 
 /// Fails if `topic` can mean several entities.
 fn check_unambiguous(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<(), ServiceError> {
-    let candidates = catalogue.resolve(topic);
+    let candidates = catalogue.find_matching_entities(topic);
     if candidates.len() <= 1 {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::{NormalisedWords, Phrase};
 
 use super::catalogue::ReferenceCatalogue;
-use super::generic::is_generic;
+use super::generic::is_generic_name;
 
 /// A report that names more is a survey, and is about none of them. One actor often has several names that no catalogue joins.
 const ACTORS_MAX: usize = 3;
@@ -36,7 +36,7 @@ impl<'c> ReportSubjects<'c> {
 
         // Tags give names in two ways: a whole tag may name the report's subject (`coined`), or its text may
         // contain a name that the catalogue knows (`tagged`).
-        let subject_tags = object.tags.iter().filter_map(|tag| catalogue.parse_subject_tag(tag, &object.title));
+        let subject_tags = object.tags.iter().filter_map(|tag| catalogue.infer_malware_from_tag(tag, &object.title));
         let coined = select_specific_canonical_topics(catalogue, subject_tags.collect());
         let known_in_tags = object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag));
         let tagged = select_specific_canonical_topics(catalogue, known_in_tags.collect());
@@ -123,7 +123,7 @@ fn concat_distinct_topics(lists: [&[Topic]; 3]) -> Vec<Topic> {
 
 /// Puts topics into their preferred spellings, and drops generic names and public tools, which relate no reports.
 fn select_specific_canonical_topics(catalogue: &ReferenceCatalogue, topics: Vec<Topic>) -> Vec<Topic> {
-    let is_specific = |topic: &Topic| !is_generic(&topic.name) && !is_public_tool(topic);
+    let is_specific = |topic: &Topic| !is_generic_name(&topic.name) && !is_public_tool(topic);
     let preferred = topics.into_iter().filter(is_specific).map(|topic| catalogue.canonical_topic(&topic));
     preferred.filter(is_specific).collect()
 }

@@ -21,7 +21,7 @@ fn loaded(hub: &TestGateway) -> ReferenceStore {
 
 fn meant(store: &ReferenceStore, topic: &str) -> Vec<String> {
     let catalogue = store.load_catalogue().unwrap();
-    catalogue.resolve(&Topic::parse(topic).unwrap()).iter().map(|entity| entity.topic.name.clone()).collect()
+    catalogue.find_matching_entities(&Topic::parse(topic).unwrap()).iter().map(|entity| entity.topic.name.clone()).collect()
 }
 
 fn decide(store: &ReferenceStore, action: AliasAction, topic: &str, alias: &str) -> Result<usize, String> {
@@ -119,10 +119,10 @@ async fn a_connector_follows_a_file_or_a_url() {
     let puller = |settings| ReferenceGateway::new(&hub.context, &[section(settings)]).connectors.remove(0);
     let path = hub.data_dir().join("galaxy.json");
     let mut of_file = puller(json!({ "name": "galaxy", "file": path }));
-    assert!(of_file.step(StepTrigger::Schedule).await.is_err());
+    assert!(of_file.run_sync_step(StepTrigger::Schedule).await.is_err());
     for (content, is_loaded) in [(build_galaxy(7).to_string(), true), ("{".to_owned(), false)] {
         std::fs::write(&path, content).unwrap();
-        assert_eq!(of_file.step(StepTrigger::Schedule).await.is_ok(), is_loaded);
+        assert_eq!(of_file.run_sync_step(StepTrigger::Schedule).await.is_ok(), is_loaded);
         assert_eq!(meant(&store, "actor:Sedge"), ["APT91"]);
     }
 
@@ -133,7 +133,7 @@ async fn a_connector_follows_a_file_or_a_url() {
         let url = format!("{}{path}", server.url());
         let mut of_url =
             puller(json!({ "name": "attack", "url": url, "ca": server.egress().ca, "networks": ["127.0.0.0/8"] }));
-        assert_eq!(of_url.step(StepTrigger::Schedule).await.is_ok(), is_loaded);
+        assert_eq!(of_url.run_sync_step(StepTrigger::Schedule).await.is_ok(), is_loaded);
         assert_eq!(meant(&store, "technique:T1686"), ["T1601.001 Shell"]);
     }
     let plain = section(json!({ "name": "attack", "url": "http://mirror.example/attack.json" }));

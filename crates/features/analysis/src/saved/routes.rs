@@ -17,7 +17,7 @@ use crate::body::{REQUEST_BYTES_MAX, read_json};
 type Context = State<GatewayContext>;
 type Reply<T> = Result<Json<T>, HttpError>;
 
-pub(crate) fn routes() -> OpenApiRouter<GatewayContext> {
+pub(crate) fn build_router() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new()
         .routes(routes!(list_saved_searches, save_search))
         .routes(routes!(delete_saved_search))
@@ -33,7 +33,7 @@ pub(crate) fn routes() -> OpenApiRouter<GatewayContext> {
     responses((status = 200, description = "The saved searches.", body = SavedSearchList))
 )]
 async fn list_saved_searches(State(context): Context, caller: Caller) -> Reply<SavedSearchList> {
-    let searches = run_as_caller(&context, caller, |saved, reader| Ok(saved.list(reader)?)).await?;
+    let searches = run_as_caller(&context, caller, |saved, reader| Ok(saved.list_with_new_hits(reader)?)).await?;
     Ok(Json(SavedSearchList { searches }))
 }
 

@@ -34,11 +34,11 @@ impl SavedSearches {
     }
 
     /// The account's searches with their new hits, the oldest search first.
-    pub fn list(&self, reader: &Reader<'_>) -> Result<Vec<SavedSearch>, StoreError> {
+    pub fn list_with_new_hits(&self, reader: &Reader<'_>) -> Result<Vec<SavedSearch>, StoreError> {
         self.searches
             .load_all(&reader.principal().account)?
             .into_iter()
-            .map(|stored| self.load_with_new_hits(reader, stored))
+            .map(|stored| self.attach_new_hits(reader, stored))
             .collect()
     }
 
@@ -75,8 +75,8 @@ impl SavedSearches {
         let existing_hits = self.find_unread_hits(reader, &stored, None, READ_HITS_MAX + 1)?;
         stored.mark_read(existing_hits.into_iter().map(|(position, _)| position));
 
-        let stored = self.insert(&reader.principal().account, stored)?;
-        Ok(self.load_with_new_hits(reader, stored)?)
+        let stored = self.insert_or_get_existing(&reader.principal().account, stored)?;
+        Ok(self.attach_new_hits(reader, stored)?)
     }
 
     /// Marks the hit at `up_to` and all older ones as read. `None` if the account has no such search.
@@ -92,7 +92,7 @@ impl SavedSearches {
         stored.mark_read(older.into_iter().map(|(position, _)| position).chain([last]));
         writer.put(account, &stored)?;
         drop(writer);
-        Ok(Some(self.load_with_new_hits(reader, stored)?))
+        Ok(Some(self.attach_new_hits(reader, stored)?))
     }
 
     /// Deletes a search, and returns whether the account had it.
@@ -103,7 +103,7 @@ impl SavedSearches {
         Ok(true)
     }
 
-    fn insert(&self, account: &AccountId, new: StoredSearch) -> Result<StoredSearch, AnalysisError> {
+    fn insert_or_get_existing(&self, account: &AccountId, new: StoredSearch) -> Result<StoredSearch, AnalysisError> {
         let writer = self.searches.lock_for_writing();
         let all = self.searches.load_all(account)?;
         let count = all.len();
@@ -119,7 +119,7 @@ impl SavedSearches {
         Ok(new)
     }
 
-    fn load_with_new_hits(&self, reader: &Reader<'_>, stored: StoredSearch) -> Result<SavedSearch, StoreError> {
+    fn attach_new_hits(&self, reader: &Reader<'_>, stored: StoredSearch) -> Result<SavedSearch, StoreError> {
         let (found, error) = match self.find_unread_hits(reader, &stored, None, LISTED + 1) {
             Ok(found) => (found, None),
             Err(AnalysisError::Query(error)) => (Vec::new(), Some(error.to_string())),
@@ -143,7 +143,7 @@ impl SavedSearches {
         let scan =
             ObjectScan::new(&self.context, &reader_with_optional_red(reader, stored.include_red), &stored.search)?;
         let mode = if stored.as_prefixes { MatchMode::Prefixes } else { MatchMode::Words };
-        let floor = stored.read_up_to_position();
+        let floor = stored.unread_lower_bound();
         let skip = stored.read.iter().map(String::as_str).filter_map(decode_position).collect();
         let mut timeline = TimelineQuery { after, skip, ..scan.build_timeline_query(mode)? };
         timeline.query.stored = floor.stored.0..=u64::MAX;
@@ -160,7 +160,7 @@ impl GatewayData for SavedSearches {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        self.searches.erase_matching(needle, visit)
+        self.searches.visit_matches_and_erase_chosen(needle, visit)
     }
 }
 

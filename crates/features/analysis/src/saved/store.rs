@@ -49,7 +49,7 @@ pub(super) struct StoredSearch {
 
 impl StoredSearch {
     /// The position at and before which nothing is new.
-    pub(super) fn read_up_to_position(&self) -> TimePosition {
+    pub(super) fn unread_lower_bound(&self) -> TimePosition {
         let saved = TimePosition { stored: UnixSeconds(self.saved_at), uuid: ObjectUuid([0; 16]) };
         self.read_through.as_deref().and_then(decode_position).map_or(saved, |through| through.max(saved))
     }
@@ -86,7 +86,7 @@ impl SavedSearchStore {
     }
 
     /// Visits the searches that have a data subject's value, and deletes those that `visit` chooses.
-    pub(super) fn erase_matching(
+    pub(super) fn visit_matches_and_erase_chosen(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,

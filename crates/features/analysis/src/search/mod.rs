@@ -87,7 +87,7 @@ fn read_ordered_hits(
     mode: MatchMode,
     start: Option<PageStart>,
 ) -> Result<OrderedHits, AnalysisError> {
-    let limit = request.page_size()?;
+    let limit = request.resolve_page_size()?;
     let read_unranked = |after| match request.sort {
         SearchSortOrder::Title => read_page_by_title(scan, mode, after, limit),
         _ => read_page_by_arrival(scan, mode, after, limit),

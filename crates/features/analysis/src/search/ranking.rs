@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use super::cursor::{GroupStart, MatchMode, PageStart, Rank};
 use super::page::ObjectSearchHit;
 use super::scan::{ListedHit, ObjectScan};
-use super::score::score_object;
+use super::score::compute_score_and_snippet;
 use super::snippet::Snippet;
 use crate::error::AnalysisError;
 use crate::row::ObjectRow;
@@ -117,14 +117,14 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         limit: usize,
     ) -> Result<OrderedHits, StoreError> {
         let mut page = OrderedHits::default();
-        let mut next_group = page.fill_from_group(start, self.read_group(start)?, below, limit);
+        let mut next_group = page.fill_from_group(start, self.read_and_rank_group(start)?, below, limit);
         while let Some(start) = next_group {
-            next_group = page.fill_from_group(start, self.read_group(start)?, None, limit);
+            next_group = page.fill_from_group(start, self.read_and_rank_group(start)?, None, limit);
         }
         Ok(page)
     }
 
-    fn read_group(&self, start: GroupStart) -> Result<RankedGroup, StoreError> {
+    fn read_and_rank_group(&self, start: GroupStart) -> Result<RankedGroup, StoreError> {
         let mut group = RankedGroup { hits: Vec::new(), next: None };
         if start.in_headlines && !self.headline_terms.is_empty() {
             let mut timeline = TimelineQuery { after: start.after, ..self.timeline.clone() };
@@ -169,7 +169,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 
             // This keeps an object that was ranked for its headline from appearing again among the other hits.
             let is_excluded = excluded_count > 0
-                && self.scan.reader.find_matching_values(&opened, &matcher, excluded_count).len() == excluded_count;
+                && self.scan.reader.find_matching_value_indexes(&opened, &matcher, excluded_count).len() == excluded_count;
             if is_excluded {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -180,17 +180,17 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
                 return Ok(ControlFlow::Break(()));
             }
 
-            group.hits.push(self.rank_hit(listed, &opened, in_headlines));
+            group.hits.push(self.build_ranked_hit(listed, &opened, in_headlines));
             Ok(ControlFlow::Continue(()))
         })
     }
 
     /// Scores a matching object, and builds its hit with a snippet.
-    fn rank_hit(&self, listed: VisibleObject, opened: &AuthorisedView, in_headlines: bool) -> (Rank, ListedHit) {
+    fn build_ranked_hit(&self, listed: VisibleObject, opened: &AuthorisedView, in_headlines: bool) -> (Rank, ListedHit) {
         let context = self.scan.context;
         let schema = context.access.formats().schema(&opened.view().share().media_type);
         let units = opened.view().units();
-        let (score, snippet) = score_object(schema, units, &self.words);
+        let (score, snippet) = compute_score_and_snippet(schema, units, &self.words);
         let snippet = snippet.or_else(|| Snippet::from_best_match(schema, units, &self.timeline.query.terms));
         let object = ObjectRow::from_view(context, opened);
         let rank =

@@ -152,7 +152,7 @@ impl SearchRequest {
         Ok(groups)
     }
 
-    pub(super) fn page_size(&self) -> Result<usize, QueryError> {
+    pub(super) fn resolve_page_size(&self) -> Result<usize, QueryError> {
         match self.limit {
             None => Ok(if self.export.is_some() { HITS_MAX } else { PAGE_HITS }),
             Some(limit @ 1..=HITS_MAX) => Ok(limit),

@@ -33,7 +33,7 @@ pub struct Snippet {
 }
 
 /// Returns the first term of each group that `text` has, and adds the numbers of those groups to `matched_groups`.
-fn match_groups<'t>(
+fn find_terms_and_mark_groups<'t>(
     text: &PassageText<'_>,
     groups: &[&'t Vec<SearchTerm>],
     matched_groups: &mut BTreeSet<usize>,
@@ -81,7 +81,7 @@ impl Snippet {
                 let text = PassageText::new(&unit, &passage);
 
                 // This also adds the groups that match here to `matched_groups`, which ends the outer loop.
-                let matched_terms = match_groups(&text, &groups, &mut matched_groups);
+                let matched_terms = find_terms_and_mark_groups(&text, &groups, &mut matched_groups);
 
                 // The earlier passage wins a tie. The snippet shows its first matching term.
                 if matched_terms.len() > best_count

@@ -116,7 +116,7 @@ async fn searches_are_checked_limited_encrypted_and_erased() {
     }
     assert!(hub.files_containing("ann.egret").is_empty());
     let needle = SubjectValueMatcher::new("ann.egret@mail.example").unwrap();
-    SavedSearches::new(&hub.context).search(&needle, &mut |_| Ok(true)).unwrap();
+    SavedSearches::new(&hub.context).search_and_erase_selected(&needle, &mut |_| Ok(true)).unwrap();
     let left = searches(&hub, &key).await;
     assert!(left.as_array().unwrap().len() == 49 && !left.to_string().contains("egret"));
 }

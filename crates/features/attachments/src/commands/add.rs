@@ -104,7 +104,7 @@ fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
 /// Uploads a file to the hub, then publishes it or saves its release plan.
 ///
 /// A release plan says which hubs would get the file, so that a person can approve it before it is published.
-pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Output) -> CommandResult {
+pub(super) fn run_add_command(client: &ControlClient, arguments: &AddArguments, output: Output) -> CommandResult {
     let path = arguments.file.as_path();
     let file_error = |source| CommandError::file_error(path, source);
     let file = open_regular_file(path)?;
@@ -112,7 +112,7 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
 
     // If the file belongs to a shared object, such as an alert, make sure that the hub has that object.
     if let Some(about) = &request.description.about {
-        require_object(client, about)?;
+        reject_unknown_object(client, about)?;
     }
 
     // A dry run needs only the description, so no content is sent.
@@ -128,19 +128,19 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
     };
 
     // Send the content, resuming an earlier attempt if there is one. Nothing is published yet.
-    let upload = start_upload(client, arguments, &request)?;
+    let upload = start_or_resume_upload(client, arguments, &request)?;
     upload_or_cancel_if_changed(client, path, &file, &request, &upload, output)?;
 
     // With `--plan-out`, only save the plan for approval. Otherwise publish, under the approved plan if one was
     // given.
     match &arguments.plan_out {
-        Some(plan_path) => save_plan(client, &format!("{UPLOADS}/{}", upload.id), plan_path, output),
+        Some(plan_path) => save_and_print_plan(client, &format!("{UPLOADS}/{}", upload.id), plan_path, output),
         None => finish_upload(client, &upload.id, approved_plan, output),
     }
 }
 
 /// Starts an upload, or resumes an earlier one of the same request. A plan is only valid for the upload it was made from.
-fn start_upload(
+fn start_or_resume_upload(
     client: &ControlClient,
     arguments: &AddArguments,
     request: &NewUpload,
@@ -213,7 +213,7 @@ fn finish_upload(client: &ControlClient, id: &str, approved_plan: Option<Vec<u8>
 }
 
 /// Writes the release plan of the upload at `target` to `path`, and prints the result.
-fn save_plan(client: &ControlClient, target: &str, path: &Path, output: Output) -> CommandResult {
+fn save_and_print_plan(client: &ControlClient, target: &str, path: &Path, output: Output) -> CommandResult {
     let response: PublishResponse =
         client.upload_stream(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
     let plan = response.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
@@ -222,7 +222,7 @@ fn save_plan(client: &ControlClient, target: &str, path: &Path, output: Output) 
 }
 
 /// Fails if `about` does not exist, because a manifest cannot be corrected later. The upload itself reports other errors.
-fn require_object(client: &ControlClient, about: &str) -> Result<(), ClientError> {
+fn reject_unknown_object(client: &ControlClient, about: &str) -> Result<(), ClientError> {
     match client.get::<IgnoredAny>(&format!("/v1/objects/{}", percent_encode(about))) {
         Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
             Err(ClientError::Refused(ApiErrorBody {

@@ -48,7 +48,7 @@ struct GetAttachmentOutput {
     file: Option<String>,
 }
 
-pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Output) -> CommandResult {
+pub(super) fn run_get_command(client: &ControlClient, arguments: &GetArguments, output: Output) -> CommandResult {
     let out = arguments.out.as_deref();
     if let Some(out) = out {
         check_output_path(out, arguments.force)?;
@@ -57,7 +57,7 @@ pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Outp
     let target = format!("/v1/attachments/{}", percent_encode(&arguments.id));
     let attachment = fetch_and_wait(client, &target, arguments.wait, output)?;
     if let Some(out) = out {
-        save_to_file(client, &target, &attachment, out, arguments, output)?;
+        download_and_verify_file(client, &target, &attachment, out, arguments, output)?;
     }
     output.print_success(
         &GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) },
@@ -167,7 +167,7 @@ fn fetch_failed_error(status: AttachmentSummary) -> CommandError {
 ///
 /// The manifest is the publisher's description of the attachment, with its size and hash. Renaming last means that
 /// `out` never holds incomplete or corrupt content.
-fn save_to_file(
+fn download_and_verify_file(
     client: &ControlClient,
     target: &str,
     attachment: &AttachmentSummary,
@@ -205,7 +205,7 @@ fn download_with_retries(
 ) -> Result<(), CommandError> {
     let mut attempts = 1;
     while part.bytes < size {
-        match download(client, target, part, size) {
+        match download_remaining_bytes(client, target, part, size) {
             Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
                 // Fetching again makes the hub replace a damaged copy, or report why the download broke off.
                 attempts += 1;
@@ -217,7 +217,7 @@ fn download_with_retries(
     Ok(())
 }
 
-fn download(client: &ControlClient, target: &str, part: &mut PartialDownload, size: u64) -> Result<(), CommandError> {
+fn download_remaining_bytes(client: &ControlClient, target: &str, part: &mut PartialDownload, size: u64) -> Result<(), CommandError> {
     let from = part.bytes;
     let bar = new_progress_bar("saving", part.bytes, size);
     let written = client.download(&format!("{target}/content"), from, |piece| {

@@ -45,10 +45,10 @@ pub enum AttachmentCommand {
 }
 
 /// Runs `cresset attachment`.
-pub fn run(client: &ControlClient, command: &AttachmentCommand, output: Output) -> CommandResult {
+pub fn run_attachment_command(client: &ControlClient, command: &AttachmentCommand, output: Output) -> CommandResult {
     match command {
-        AttachmentCommand::Add(arguments) => add::run(client, arguments, output),
-        AttachmentCommand::Approve(arguments) => approve::run(client, arguments, output),
+        AttachmentCommand::Add(arguments) => add::run_add_command(client, arguments, output),
+        AttachmentCommand::Approve(arguments) => approve::run_approve_command(client, arguments, output),
         AttachmentCommand::List(AttachmentQuery { about, offset, limit }) => {
             let query = QueryStringBuilder::default()
                 .with_parameter("about", about.as_ref())
@@ -56,14 +56,14 @@ pub fn run(client: &ControlClient, command: &AttachmentCommand, output: Output) 
                 .with_parameter("limit", *limit);
             output.print_success(&client.get_with_query("/v1/attachments", query)?, format_list)
         }
-        AttachmentCommand::Get(arguments) => get::run(client, arguments, output),
+        AttachmentCommand::Get(arguments) => get::run_get_command(client, arguments, output),
         AttachmentCommand::Drop { id } => {
-            output.print_success(&drop_content(client, &percent_encode(id))?, format_drop_response)
+            output.print_success(&drop_copy_or_cancel_upload(client, &percent_encode(id))?, format_drop_response)
         }
     }
 }
 
-fn drop_content(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
+fn drop_copy_or_cancel_upload(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
     match client.post(&format!("/v1/attachments/{id}/drop"), &()) {
         Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
             client.post(&format!("/v1/attachment-uploads/{id}/cancel"), &()).map_err(|_| ClientError::Refused(refusal))

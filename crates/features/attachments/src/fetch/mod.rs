@@ -79,7 +79,7 @@ impl FetchManager {
     /// Begins a fetch, or continues one that has failed. It blocks.
     pub(crate) fn start_or_retry_fetch(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
-        let item = match self.context.directory.find(&id)? {
+        let item = match self.context.directory.refresh_and_get_entry(&id)? {
             Some(item) if item.stage != FileStage::Partial => return Ok(()),
             Some(_) if self.fetches.lock().get(&id).is_some_and(|fetch| fetch.failed_at.is_none()) => return Ok(()),
             Some(item) => item,
@@ -102,7 +102,7 @@ impl FetchManager {
             let end = self.fetches.lock().get_mut(&item.id).map(|fetch| fetch.refresh_expiry(now));
             match end {
                 None => self.enqueue(item),
-                Some(end) if end <= now.0 => drop(self.remove(&item.id)?),
+                Some(end) if end <= now.0 => drop(self.remove_fetch_and_files(&item.id)?),
                 Some(_) => {}
             }
         }
@@ -112,10 +112,10 @@ impl FetchManager {
     /// Cancels an attachment's fetch and deletes its files. Returns whether there were any. Blocks.
     pub(crate) fn cancel_and_delete_files(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let _changing = self.changing.lock();
-        self.remove(id)
+        self.remove_fetch_and_files(id)
     }
 
-    pub(crate) fn progress(&self, item: &FileEntry) -> ContentAvailability {
+    pub(crate) fn report_fetch_status(&self, item: &FileEntry) -> ContentAvailability {
         let all = self.fetches.lock();
         let bytes = item.stored_bytes();
         match all.get(&item.id) {
@@ -132,11 +132,11 @@ impl FetchManager {
         ((all.len() - failed) as u64, failed as u64)
     }
 
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run_queued_fetches(self: Arc<Self>) {
         let mut running = JoinSet::new();
         loop {
-            for (item, cancel) in self.take_queued() {
-                running.spawn_boxed(cancel.run_until_cancelled_owned(self.clone().fetch(item)));
+            for (item, cancel) in self.claim_queued_fetches() {
+                running.spawn_boxed(cancel.run_until_cancelled_owned(self.clone().fetch_and_record_outcome(item)));
             }
             tokio::select! {
                 () = self.queued.notified() => {}
@@ -155,7 +155,7 @@ impl FetchManager {
         self.queued.notify_one();
     }
 
-    fn take_queued(&self) -> Vec<(FileEntry, CancellationToken)> {
+    fn claim_queued_fetches(&self) -> Vec<(FileEntry, CancellationToken)> {
         let mut queued = Vec::new();
         for fetch in self.fetches.lock().values_mut().filter(|fetch| !fetch.is_started) {
             fetch.is_started = true;
@@ -164,7 +164,7 @@ impl FetchManager {
         queued
     }
 
-    fn remove(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn remove_fetch_and_files(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         if let Some(fetch) = self.fetches.lock().remove(id) {
             fetch.cancel.cancel();
         }
@@ -172,13 +172,13 @@ impl FetchManager {
     }
 
     /// Updates a fetch's entry, unless a newer fetch has replaced it.
-    fn update(&self, item: &FileEntry, change: impl FnOnce(&mut AttachmentFetchState)) {
+    fn update_fetch_state(&self, item: &FileEntry, change: impl FnOnce(&mut AttachmentFetchState)) {
         if let Some(fetch) = self.fetches.lock().get_mut(&item.id).filter(|fetch| fetch.item.is_same_file(item)) {
             change(fetch);
         }
     }
 
-    async fn fetch(self: Arc<Self>, item: FileEntry) {
+    async fn fetch_and_record_outcome(self: Arc<Self>, item: FileEntry) {
         let outcome = self.fetch_with_retries(&item).await;
         let object = item.id.hyphenated();
         match outcome.and_then(|()| block_in_place(|| self.mark_fetch_complete(&item))) {
@@ -186,7 +186,7 @@ impl FetchManager {
             Err(problem) => {
                 tracing::warn!(object, error = problem.message, "an attachment cannot be fetched");
                 let now = self.context.log.now();
-                self.update(&item, |fetch| {
+                self.update_fetch_state(&item, |fetch| {
                     fetch.problem = Some(problem);
                     fetch.failed_at = Some(now);
                 });
@@ -209,14 +209,14 @@ impl FetchManager {
         let mut mismatches = MismatchCounter::default();
         loop {
             let before = item.stored_bytes();
-            let interruption = match self.fetch_one_turn(item, &stored).await {
+            let interruption = match self.acquire_permits_and_fetch(item, &stored).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => continue,
                 Err(interruption) => interruption,
             };
 
             let problem = self.classify_interruption(interruption, &stored.origin, &mut mismatches)?;
-            self.update(item, |fetch| fetch.problem = Some(problem));
+            self.update_fetch_state(item, |fetch| fetch.problem = Some(problem));
             pause = if item.stored_bytes() > before { PAUSE_MIN } else { pause };
             tokio::time::sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);
@@ -230,13 +230,13 @@ impl FetchManager {
         stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))
     }
 
-    async fn fetch_one_turn(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
+    async fn acquire_permits_and_fetch(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
         let new = || Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX));
         let streams = self.streams.lock().entry(stored.origin).or_insert_with(new).clone();
         // Neither semaphore is ever closed.
         let _stream = streams.acquire().await;
         let _receiving = self.receiving.acquire().await;
-        turn::fetch_missing_chunks(&self.context, item, stored, &|| self.update(item, |fetch| fetch.problem = None))
+        turn::fetch_missing_chunks(&self.context, item, stored, &|| self.update_fetch_state(item, |fetch| fetch.problem = None))
             .await
     }
 
@@ -254,7 +254,7 @@ impl FetchManager {
             // keeps failing, which `mismatches` tracks.
             FetchInterruption::Mismatch(piece) => {
                 self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
-                classify_mismatch(piece, &origin, mismatches)
+                count_and_classify_mismatch(piece, &origin, mismatches)
             }
 
             // Asking again would not change these answers. Other errors of the origin may pass.
@@ -273,13 +273,13 @@ impl FetchManager {
                 let hint = "`cresset attachment drop` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
             }
-            FetchInterruption::Disk(error) => Ok(self.context.directory.io_error(error).problem()),
+            FetchInterruption::Disk(error) => Ok(self.context.directory.convert_io_error(error).problem()),
         }
     }
 }
 
 /// A piece that does not match may have been damaged only once, so it gets a few more tries (`Ok`) before `Err`.
-fn classify_mismatch(
+fn count_and_classify_mismatch(
     piece: AttachmentPiece,
     origin: &str,
     mismatches: &mut MismatchCounter,
@@ -345,7 +345,7 @@ mod tests {
         };
 
         assert_eq!(kept_after(STALLED_KEPT_S - 1), [true, true]);
-        context.directory.find(&ids[1]).unwrap().unwrap().set_stored_bytes(1 << 20);
+        context.directory.refresh_and_get_entry(&ids[1]).unwrap().unwrap().set_stored_bytes(1 << 20);
         assert_eq!(kept_after(1), [false, true]);
         assert_eq!(kept_after(STALLED_KEPT_S - 1), [false, true]);
         assert_eq!(kept_after(1), [false, false]);

@@ -73,7 +73,7 @@ pub(super) async fn fetch_missing_chunks(
     let stored_chunks = prefer_earliest_error(received, writer.finish().await)?;
 
     stream.close().await;
-    Ok(stored_chunks == layout.count())
+    Ok(stored_chunks == layout.chunk_count())
 }
 
 /// Returns the number of stored chunks, or else the error that concerns the earliest chunk.
@@ -117,7 +117,7 @@ impl MissingChunks {
         mut next: u32,
         deadline: Instant,
     ) -> u32 {
-        let total = self.layout.count();
+        let total = self.layout.chunk_count();
         while next < total && next - current <= CHUNKS_PER_REQUEST_MAX && Instant::now() < deadline {
             let count = CHUNKS_PER_REQUEST_MAX.min(total - next);
             let range = ChunkRange { first: next, count };
@@ -160,7 +160,7 @@ async fn receive_chunks(
 ) -> Result<(), FetchInterruption> {
     // Reuse the buffers of written chunks, to avoid mapping and zeroing new memory.
     let spare_buffers = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
-    let total = missing.layout.count();
+    let total = missing.layout.chunk_count();
     let deadline = Instant::now() + TURN;
     let mut next_to_request = missing.first;
 

@@ -32,7 +32,7 @@ pub struct AttachmentDownload {
 
 impl AttachmentDownload {
     /// Opens locally stored content for a `GET` or `HEAD`, and logs the access if a body will be sent. Blocks.
-    pub fn open(
+    pub fn open_and_log_access(
         attachments: &AttachmentService,
         reader: &Reader<'_>,
         id: &ObjectUuid,
@@ -99,7 +99,7 @@ fn entity_tag(content: &OpenedAttachment) -> String {
 /// Reads the first piece eagerly, so that a client that resumes an aborted download gets an error response with the cause.
 async fn stream_body(content: OpenedAttachment, range: Range<u64>) -> Result<Body, ServiceError> {
     let id = content.manifest.id.hyphenated();
-    let mut pieces = content.read(range);
+    let mut pieces = content.stream_plaintext(range);
     let first = pieces.next().await.transpose()?;
     let rest =
         pieces.inspect_err(move |error| tracing::warn!(attachment = id.as_str(), %error, "a download was aborted"));

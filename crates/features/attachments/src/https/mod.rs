@@ -28,7 +28,7 @@ impl AttachmentRoutes {
     }
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn build_openapi() -> OpenApi {
         Self::router().into_openapi()
     }
 

@@ -85,7 +85,7 @@ async fn show_attachment(
 ) -> Result<Json<AttachmentSummary>, HttpError> {
     let id = parse_uuid(&id)?;
     let shown = read_as_caller(&routes, caller, move |attachments, reader| {
-        Ok(summarise_for_reader(attachments, reader, attachments.status(reader, &id)?))
+        Ok(summarise_for_reader(attachments, reader, attachments.load_status(reader, &id)?))
     });
     shown.await.map(Json)
 }
@@ -118,7 +118,7 @@ async fn download_or_start_fetch(
         require_content_or_start_fetch(attachments, reader, &id)?;
 
         // Open the file, or the range of it that the headers ask for.
-        Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
+        Ok(AttachmentDownload::open_and_log_access(attachments, reader, &id, &method, &headers)?)
     });
 
     Ok(download.await?.into_response().await?)
@@ -130,7 +130,7 @@ fn require_content_or_start_fetch(
     reader: &Reader<'_>,
     id: &ObjectUuid,
 ) -> Result<(), HttpError> {
-    match attachments.status(reader, id)?.availability {
+    match attachments.load_status(reader, id)?.availability {
         ContentAvailability::Here => Ok(()),
 
         // The caller may see only part of the description, and the file might reveal the rest.

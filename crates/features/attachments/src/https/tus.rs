@@ -148,7 +148,7 @@ impl AttachmentRoutes {
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
         let request = parse_upload_request(header_text(headers, METADATA), size).map_err(HttpError::bad_request)?;
-        let upload = self.attachments.uploads().begin(owner, request).await.map_err(to_http_error)?;
+        let upload = self.attachments.uploads().begin_or_resume(owner, request).await.map_err(to_http_error)?;
         let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
         Ok((StatusCode::CREATED, build_progress_headers(&upload), location).into_response())
     }
@@ -176,13 +176,13 @@ impl AttachmentRoutes {
         }
 
         if method == Method::GET || method == Method::HEAD {
-            return self.report_progress_publishing_if_complete(caller, owner, &id).await;
+            return self.publish_if_complete_and_report(caller, owner, &id).await;
         }
 
         require_tus_version(&head.headers)?;
         if method == Method::PATCH {
             // tus has no final request, so the one that brings the last byte also publishes the file.
-            let upload = self.append(owner, &id, &head.headers, body).await?;
+            let upload = self.append_request_body(owner, &id, &head.headers, body).await?;
             let (upload, _) = self.publish_if_complete(caller, upload).await?;
             Ok((StatusCode::NO_CONTENT, build_progress_headers(&upload)).into_response())
         } else if method == Method::DELETE {
@@ -194,7 +194,7 @@ impl AttachmentRoutes {
     }
 
     /// Reports how far an upload has come, after publishing it if it is complete.
-    async fn report_progress_publishing_if_complete(
+    async fn publish_if_complete_and_report(
         self: Arc<Self>,
         caller: Caller,
         owner: Uploader,
@@ -205,7 +205,7 @@ impl AttachmentRoutes {
         let (upload, publication) = Arc::clone(&self).publish_if_complete(caller, upload).await?;
 
         let mut headers = build_progress_headers(&upload);
-        let metadata = self.attachments.uploads().tus_metadata(owner, id).map_err(to_http_error)?;
+        let metadata = self.attachments.uploads().load_tus_metadata(owner, id).map_err(to_http_error)?;
         if let Some(text) = metadata
             && let Ok(metadata) = HeaderValue::from_str(&text)
         {
@@ -215,7 +215,7 @@ impl AttachmentRoutes {
     }
 
     /// Appends the body of a `PATCH` request to an upload, and maps errors to the statuses that tus prescribes.
-    async fn append(
+    async fn append_request_body(
         &self,
         owner: Uploader,
         id: &ObjectUuid,

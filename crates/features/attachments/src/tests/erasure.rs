@@ -12,11 +12,11 @@ async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(5 * MIB)).await;
     receiver.get(&id).await;
-    assert_eq!(backup::back_up(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
-    assert_eq!(backup::back_up(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes, 0);
+    assert_eq!(backup::back_up_and_prune(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
+    assert_eq!(backup::back_up_and_prune(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes, 0);
     let backed_up = FileStage::Own.path(&backups.path().join("attachments"), &id);
     let files = [origin.path(FileStage::Own, &id), receiver.path(FileStage::Copy, &id), backed_up];
-    let mut download = receiver.open(&receiver.reader(), &id).unwrap().read(0..u64::MAX);
+    let mut download = receiver.open(&receiver.reader(), &id).unwrap().stream_plaintext(0..u64::MAX);
     download.next().await.unwrap().unwrap();
 
     withdraw(&pair.at.services, id);
@@ -44,7 +44,7 @@ async fn a_withdrawn_file_returns_only_as_a_correction() {
     hub.services.withdrawals.withdraw(&order).unwrap();
 
     let uploads = side.uploads();
-    let id = uploads.begin(OPERATOR, new_upload(5)).await.unwrap().id;
+    let id = uploads.begin_or_resume(OPERATOR, new_upload(5)).await.unwrap().id;
     uploads.append(OPERATOR, &id, 0, body(&content(5))).await.unwrap();
     let refusal = uploads.publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await.err().unwrap();
     assert!(refusal.message.contains("withdrawn"), "{}", refusal.message);
@@ -78,7 +78,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     let store = &hub.services.store;
     let kept = side.add(new_upload(5)).await;
     let doomed = side.add(new_upload(6)).await;
-    let back_up = || backup::back_up(store, side.directory(), backups.path()).unwrap();
+    let back_up = || backup::back_up_and_prune(store, side.directory(), backups.path()).unwrap();
     let first = back_up();
     assert_eq!((first.files, first.new_bytes, back_up().new_bytes), (2, first.bytes, 0));
 
@@ -126,7 +126,7 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     let publisher = &hub.services.publisher;
     new.query.hold_s = Some(3_600);
     let id = side.add(new).await;
-    assert_eq!(backup::back_up(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
+    assert_eq!(backup::back_up_and_prune(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
     cresset_hub::publish::hold::cancel(publisher, publisher.list_held().unwrap()[0].0).unwrap();
     let files = [side.path(FileStage::Own, &id), FileStage::Own.path(&backups.path().join("attachments"), &id)];
     side.upkeep.run_maintenance_round(true).unwrap();

@@ -97,8 +97,8 @@ mod slow {
 
         let reads = || receiver.access.read_access_log(0, usize::MAX).unwrap().len();
         let before = reads();
-        let uncleared = receiver.reader().for_related_objects();
-        assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));
+        let uncleared = receiver.reader().without_red_or_authorship();
+        assert_eq!(kind_of(receiver.load_status(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.open(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.drop_copy(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(receiver.list(&uncleared, AttachmentSelection { about: None, skip: 0, limit: 9 }).unwrap().len(), 1);

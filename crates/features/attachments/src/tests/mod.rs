@@ -101,7 +101,7 @@ fn withdraw(hub: &HubServices, uuid: ObjectUuid) {
 
 fn destroy(hub: &HubServices, id: &ObjectUuid) {
     let records = hub.log.store().catalog.object_records(id).unwrap();
-    hub.withdrawals.destroy(&records, EraseCause::Withdrawn).unwrap();
+    hub.withdrawals.destroy_unless_held(&records, EraseCause::Withdrawn).unwrap();
 }
 
 /// The service of one hub, with a reader.
@@ -137,7 +137,7 @@ impl Side {
 
     fn started(mut self) -> Self {
         let stop = CancellationToken::new();
-        self.running = Some((stop.clone(), cresset_tasks::spawn(self.attachments.clone().run(stop))));
+        self.running = Some((stop.clone(), cresset_tasks::spawn(self.attachments.clone().run_background_work(stop))));
         self
     }
 
@@ -162,13 +162,13 @@ impl Side {
 
     /// `None` if the attachment is not found.
     fn state(&self, id: &ObjectUuid) -> Option<ContentAvailability> {
-        self.status(&self.reader(), id).ok().map(|attachment| attachment.availability)
+        self.load_status(&self.reader(), id).ok().map(|attachment| attachment.availability)
     }
 
     async fn add(&self, new: NewUpload) -> ObjectUuid {
         let uploads = self.uploads();
         let bytes = content(new.size as usize);
-        let id = uploads.begin(OPERATOR, new).await.unwrap().id;
+        let id = uploads.begin_or_resume(OPERATOR, new).await.unwrap().id;
         uploads.append(OPERATOR, &id, 0, body(&bytes)).await.unwrap();
         uploads.publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
         id
@@ -176,7 +176,7 @@ impl Side {
 
     async fn read(&self, id: &ObjectUuid, range: Range<u64>) -> Result<Vec<u8>, ServiceError> {
         let content = self.open(&self.reader(), id)?;
-        Ok(content.read(range).try_collect::<Vec<Bytes>>().await?.concat())
+        Ok(content.stream_plaintext(range).try_collect::<Vec<Bytes>>().await?.concat())
     }
 
     async fn until_known(&self, id: &ObjectUuid) {

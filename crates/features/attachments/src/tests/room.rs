@@ -33,12 +33,12 @@ async fn own_content_is_never_evicted_and_a_full_disk_only_pauses() {
     let side = |config: AttachmentsConfig| Side::new(&hub.services, &config, &hub.config.data_dir);
     let small = side(AttachmentsConfig { bytes_max: 2_500, ..config() });
     let own = small.add(new_upload(1_000)).await;
-    let upload = small.uploads().begin(OPERATOR, new_upload(1_000)).await;
-    assert_eq!(kind_of(small.uploads().begin(OPERATOR, new_upload(1_000)).await), Some(ErrorKind::DiskFull));
+    let upload = small.uploads().begin_or_resume(OPERATOR, new_upload(1_000)).await;
+    assert_eq!(kind_of(small.uploads().begin_or_resume(OPERATOR, new_upload(1_000)).await), Some(ErrorKind::DiskFull));
 
     let full = side(AttachmentsConfig { free_bytes_min: u64::MAX, ..config() });
     let id = upload.unwrap().id;
-    assert_eq!(kind_of(full.uploads().begin(OPERATOR, new_upload(1)).await), Some(ErrorKind::DiskFull));
+    assert_eq!(kind_of(full.uploads().begin_or_resume(OPERATOR, new_upload(1)).await), Some(ErrorKind::DiskFull));
     let appended = full.uploads().append(OPERATOR, &id, 0, body(b"ab")).await;
     assert_eq!(kind_of(appended.map_err(ServiceError::from)), Some(ErrorKind::DiskFull));
     full.upkeep.run_maintenance_round(true).unwrap();

@@ -19,7 +19,7 @@ async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
     let hub = TestHub::start(|_| ()).await;
     let bytes = content(2 * MIB + 10);
     let mut side = Side::of(&hub);
-    let id = side.uploads().begin(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
+    let id = side.uploads().begin_or_resume(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
     let mut offset = 0;
     for (step, end) in [1, 70_000, MIB - 1, MIB, MIB + 5, 2 * MIB + 3, 2 * MIB + 3, bytes.len()].into_iter().enumerate()
     {
@@ -54,7 +54,7 @@ async fn what_a_crash_has_torn_is_sent_again() {
     let hub = TestHub::start(|_| ()).await;
     let bytes = content(3 * MIB);
     let side = Side::of(&hub);
-    let id = side.uploads().begin(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
+    let id = side.uploads().begin_or_resume(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
     for range in [0..2 * MIB + 100, 2 * MIB + 100..2 * MIB + 200] {
         side.uploads().append(OPERATOR, &id, range.start as u64, body(&bytes[range])).await.unwrap();
     }
@@ -84,7 +84,7 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
     let bytes = content(2 * MIB + 1);
     let side = Side::of(&hub);
     let uploads = side.uploads();
-    let id = uploads.begin(OPERATOR, new_upload(2 * MIB)).await.unwrap().id;
+    let id = uploads.begin_or_resume(OPERATOR, new_upload(2 * MIB)).await.unwrap().id;
     let broken = futures::stream::iter([Ok(Bytes::copy_from_slice(&bytes[..9])), Err("reset")]);
     assert!(matches!(uploads.append(OPERATOR, &id, 0, broken).await, Err(AppendError::Interrupted(9))));
     assert!(matches!(uploads.append(OPERATOR, &id, 0, body(&bytes[..9])).await, Err(AppendError::Offset(9))));
@@ -127,7 +127,7 @@ async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
     for _ in 0..crate::upload::RECEIVING_MAX {
         let uploads = side.uploads().clone();
         let (asked, is_asked) = tokio::sync::oneshot::channel();
-        let id = uploads.begin(by, new_upload(5)).await.unwrap().id;
+        let id = uploads.begin_or_resume(by, new_upload(5)).await.unwrap().id;
         let stalls = futures::stream::once(async move {
             asked.send(()).unwrap();
             std::future::pending::<Result<Bytes, Infallible>>().await
@@ -148,7 +148,7 @@ async fn what_cannot_be_released_is_refused_before_any_byte() {
     let refused = async |words: &str, change: fn(&mut NewUpload)| {
         let mut new = new_upload(5);
         change(&mut new);
-        let error = side.uploads().begin(OPERATOR, new).await.unwrap_err();
+        let error = side.uploads().begin_or_resume(OPERATOR, new).await.unwrap_err();
         assert!(error.message.contains(words), "{error} lacks `{words}`");
     };
     refused("needs a label", |new| new.query.label = None).await;
@@ -172,7 +172,7 @@ async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
     let side = Side::of(&hub);
     let begin = async |fingerprint: &str| {
         let new = NewUpload { fingerprint: Some(fingerprint.into()), ..new_upload(5) };
-        side.uploads().begin(OPERATOR, new).await.unwrap()
+        side.uploads().begin_or_resume(OPERATOR, new).await.unwrap()
     };
     let id = begin("one").await.id;
     let upload = side.uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap();
@@ -196,9 +196,9 @@ async fn a_saved_plan_releases_the_upload() {
     let side = Side::of(&hub);
     let mut new = new_upload(2);
     new.query.plan_out = true;
-    let id = side.uploads().begin(OPERATOR, new).await.unwrap().id;
+    let id = side.uploads().begin_or_resume(OPERATOR, new).await.unwrap().id;
     side.uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap();
-    let file = side.uploads().plan(OPERATOR, &id).await.unwrap().plan.unwrap().file;
+    let file = side.uploads().plan_release(OPERATOR, &id).await.unwrap().plan.unwrap().file;
     assert_eq!(side.state(&id), None);
     let plan = Some(data_encoding::BASE64.decode(file.as_bytes()).unwrap());
     side.uploads().publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions { sha256: None, plan }).await.unwrap();
@@ -234,7 +234,7 @@ async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
     let unseen = hub.services.subjects.search_for_value(&request).unwrap().unseen;
     assert!(unseen.iter().any(|line| line.contains("not searched") && line.contains(&id.hyphenated())));
 
-    let forged = Manifest { id: ObjectUuid([8; 16]), ..side.status(&reader, &id).unwrap().manifest };
+    let forged = Manifest { id: ObjectUuid([8; 16]), ..side.load_status(&reader, &id).unwrap().manifest };
     let query = PublishQuery { media_type: Some(ATTACHMENT_MEDIA_TYPE.into()), label: None, ..new_upload(1).query };
     let document = forged.document(&ContentKey([1; 32])).to_string().into_bytes();
     let error = hub.services.publisher.publish(Some(1_001), document, query).await.unwrap_err();

@@ -76,7 +76,7 @@ impl UploadService {
     }
 
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
-    pub async fn begin(self: &Arc<Self>, uploader: Uploader, request: NewUpload) -> Result<UploadStatus, ServiceError> {
+    pub async fn begin_or_resume(self: &Arc<Self>, uploader: Uploader, request: NewUpload) -> Result<UploadStatus, ServiceError> {
         let id = block_in_place(|| self.create_or_find_upload(uploader, request))?;
         self.interrupt_append_and_read_status(uploader, &id).await
     }
@@ -89,13 +89,13 @@ impl UploadService {
         uploader: Uploader,
         id: &ObjectUuid,
     ) -> Result<UploadStatus, ServiceError> {
-        let mut guard = self.lock_upload(uploader, id).await?;
+        let mut guard = self.interrupt_and_lock_upload(uploader, id).await?;
         block_in_place(|| self.read_status(&mut guard))
     }
 
     /// Returns [`NewUpload::tus_metadata`] of an unfinished upload. The metadata may name a person, and a withdrawal erases only
     /// the manifest, so it is destroyed with the upload's key.
-    pub(crate) fn tus_metadata(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
+    pub(crate) fn load_tus_metadata(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
         block_in_place(|| {
             let slot = self.find_own_slot(uploader, id)?;
             Ok(self.register.load_secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
@@ -113,7 +113,7 @@ impl UploadService {
         body: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     ) -> Result<UploadStatus, AppendError> {
         let body: AppendBody = body.map(|piece| piece.ok()).boxed();
-        let guard = self.lock_upload(uploader, id).await?;
+        let guard = self.interrupt_and_lock_upload(uploader, id).await?;
         // In a task, so that the upload stays locked until its last write has ended.
         cresset_tasks::spawn(self.clone().receive_body(uploader, guard, offset, body))
             .await
@@ -131,7 +131,7 @@ impl UploadService {
     }
 
     /// Deletes expired uploads, and upload files orphaned by a crash. Blocks.
-    pub(crate) fn delete_expired(&self) -> Result<(), ServiceError> {
+    pub(crate) fn delete_expired_and_orphaned(&self) -> Result<(), ServiceError> {
         let now = self.context.log.now();
         for slot in self.register.list_slots()? {
             if let Ok(_turn) = slot.session.try_lock()
@@ -153,7 +153,7 @@ impl UploadService {
     pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.register.remove(id)?;
-        if self.context.directory.find(id)?.is_some_and(|item| item.stage == FileStage::Upload) {
+        if self.context.directory.refresh_and_get_entry(id)?.is_some_and(|item| item.stage == FileStage::Upload) {
             self.context.directory.remove(id)?;
         }
         Ok(())
@@ -224,7 +224,7 @@ impl UploadService {
         for slot in slots {
             let is_same =
                 self.register.load_secret(slot)?.is_some_and(|secret| as_json(&secret.upload) == as_json(request));
-            if is_same && self.context.directory.find(&slot.id)?.is_some() {
+            if is_same && self.context.directory.refresh_and_get_entry(&slot.id)?.is_some() {
                 return Ok(Some(slot.id));
             }
         }
@@ -239,7 +239,7 @@ impl UploadService {
             .ok_or_else(upload_not_found_error)
     }
 
-    async fn lock_upload(&self, uploader: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
+    async fn interrupt_and_lock_upload(&self, uploader: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
         let find = || self.find_own_slot(uploader, id);
         let slot = block_in_place(find)?;
         let interrupt = self.stop.child_token();
@@ -260,17 +260,17 @@ impl UploadService {
         work: impl FnOnce(&Self, &mut UploadGuard) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let uploads = self.clone();
-        let mut guard = self.lock_upload(uploader, id).await?;
+        let mut guard = self.interrupt_and_lock_upload(uploader, id).await?;
         cresset_tasks::spawn_blocking(move || work(&uploads, &mut guard)).await.map_err(ServiceError::internal)?
     }
 
-    fn open_session<'t>(&self, guard: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
+    fn get_or_open_session<'t>(&self, guard: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
         if guard.session.is_none() {
             let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
             let directory = &self.context.directory;
-            let item = directory.find(&guard.slot.id)?.ok_or_else(upload_not_found_error)?;
-            let session = UploadSession::open(directory.clone(), item, &ContentKey(secret.key));
-            *guard.session = Some(session.map_err(|error| directory.io_error(error))?);
+            let item = directory.refresh_and_get_entry(&guard.slot.id)?.ok_or_else(upload_not_found_error)?;
+            let session = UploadSession::open_and_recover(directory.clone(), item, &ContentKey(secret.key));
+            *guard.session = Some(session.map_err(|error| directory.convert_io_error(error))?);
         }
         guard.session.as_mut().ok_or_else(upload_not_found_error)
     }
@@ -278,7 +278,7 @@ impl UploadService {
     fn read_status(&self, guard: &mut UploadGuard) -> Result<UploadStatus, ServiceError> {
         let entry = guard.slot.entry();
         let is_finished = entry.answer.is_some();
-        let offset = if is_finished { entry.size } else { self.open_session(guard)?.offset() };
+        let offset = if is_finished { entry.size } else { self.get_or_open_session(guard)?.offset() };
         let expires = UnixSeconds(entry.expires);
         Ok(UploadStatus { id: guard.slot.id, size: entry.size, offset, expires, is_finished })
     }
@@ -336,10 +336,10 @@ impl UploadService {
         body: AppendBody,
         interrupt: &CancellationToken,
     ) -> Result<UploadBodyEnd, ServiceError> {
-        let appended = self.open_session(guard)?.append(body, interrupt).await;
+        let appended = self.get_or_open_session(guard)?.append(body, interrupt).await;
         appended.map_err(|error| {
             *guard.session = None;
-            self.context.directory.io_error(error)
+            self.context.directory.convert_io_error(error)
         })
     }
 }

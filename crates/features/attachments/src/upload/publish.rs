@@ -18,7 +18,7 @@ use crate::directory::FileEntry;
 
 impl UploadService {
     /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
-    pub async fn plan(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
+    pub async fn plan_release(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
         self.with_locked_upload(uploader, id, move |uploads, guard| {
             let (manifest, UploadSecret { key, upload }) = uploads.build_manifest(guard)?;
             let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
@@ -71,9 +71,9 @@ impl UploadService {
                 .with_hint("send the rest first"));
         }
         let digests = self
-            .open_session(guard)?
+            .get_or_open_session(guard)?
             .compute_digests(&self.stop)
-            .map_err(|error| self.context.directory.io_error(error))?;
+            .map_err(|error| self.context.directory.convert_io_error(error))?;
         let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
         Ok((manifest_from_request(id, &secret.upload, digests)?, secret))
     }
@@ -97,7 +97,7 @@ impl UploadService {
         self.verify_or_discard(&manifest, options.sha256.as_deref())?;
 
         let publisher = &self.context.publisher;
-        let item = self.open_session(guard)?.item.clone();
+        let item = self.get_or_open_session(guard)?.item.clone();
 
         // The publisher calls this just before it publishes.
         let prepare = || self.complete_file_and_claim_ownership(&item, uploader);
@@ -114,7 +114,7 @@ impl UploadService {
         )?;
 
         // The key is now in the manifest, so destroy the upload's copies of it.
-        self.register.mark_finished(&guard.slot, response.clone())?;
+        self.register.finish_and_destroy_key(&guard.slot, response.clone())?;
         *guard.session = None;
         Ok(response)
     }

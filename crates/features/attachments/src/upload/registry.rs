@@ -101,7 +101,7 @@ impl UploadRegistry {
 
     /// Returns `None` if the upload has ended, even if a restore has brought its entry back.
     pub(super) fn load_secret(&self, slot: &UploadSlot) -> Result<Option<UploadSecret>, ServiceError> {
-        Ok(self.queue.document(slot.number)?.and_then(|document| serde_json::from_slice(&document).ok()))
+        Ok(self.queue.read_document(slot.number)?.and_then(|document| serde_json::from_slice(&document).ok()))
     }
 
     pub(super) fn extend_expiry(&self, slot: &UploadSlot, now: UnixSeconds) -> Result<(), ServiceError> {
@@ -109,13 +109,13 @@ impl UploadRegistry {
         if entry.expires < slot.entry().expires + EXTENSION_MIN_S {
             return Ok(());
         }
-        self.replace(slot, entry, |entry| Ok(self.queue.replace_entry(slot.number, entry)?))
+        self.replace_record_if_registered(slot, entry, |entry| Ok(self.queue.replace_entry(slot.number, entry)?))
     }
 
     /// Marks an upload as finished and destroys its copy of the key, which is now in the manifest.
-    pub(super) fn mark_finished(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
+    pub(super) fn finish_and_destroy_key(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
         let entry = UploadRecord { answer: Some(answer), ..slot.entry() };
-        self.replace(slot, entry, |entry| Ok(self.queue.update_and_destroy_document(slot.number, entry)?))
+        self.replace_record_if_registered(slot, entry, |entry| Ok(self.queue.replace_entry_and_destroy_document(slot.number, entry)?))
     }
 
     /// Destroys an entry with its key.
@@ -130,7 +130,7 @@ impl UploadRegistry {
         })
     }
 
-    fn replace(
+    fn replace_record_if_registered(
         &self,
         slot: &UploadSlot,
         entry: UploadRecord,
@@ -152,7 +152,7 @@ impl UploadRegistry {
                 let slot = UploadSlot::new(number, serde_json::from_slice(&entry).ok()?);
                 Some((slot.id, slot))
             };
-            *slots = Some(self.queue.entries()?.into_iter().filter_map(load).collect());
+            *slots = Some(self.queue.load_entries()?.into_iter().filter_map(load).collect());
         }
         work(slots.get_or_insert_default())
     }

@@ -47,7 +47,7 @@ pub(super) struct UploadSession {
 
 impl UploadSession {
     /// Opens the upload and recovers its durable content. Blocks.
-    pub(super) fn open(directory: Arc<AttachmentDirectory>, item: FileEntry, key: &ContentKey) -> io::Result<Self> {
+    pub(super) fn open_and_recover(directory: Arc<AttachmentDirectory>, item: FileEntry, key: &ContentKey) -> io::Result<Self> {
         let file = Arc::new(directory.open(&item)?);
         let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
 
@@ -58,9 +58,9 @@ impl UploadSession {
                 None => Ok(false),
             }
         };
-        let chunks = if item.stage.is_complete() { file.layout.count() } else { file.recover(keep)? };
+        let chunks = if item.stage.is_complete() { file.layout.chunk_count() } else { file.recover(keep)? };
 
-        let tail = PartialChunkFile::load(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
+        let tail = PartialChunkFile::load_and_repair(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
         let hash = (chunks == 0).then(|| Hash::new(&SHA256));
         let session = Self { directory, item, file, cipher, chunks, tail, hash };
         session.item.set_stored_bytes(session.offset());
@@ -150,13 +150,13 @@ impl UploadSession {
                 break UploadBodyEnd::TooLong;
             }
 
-            self.split_into_chunks(&piece, offset, &mut buffer, pipeline).await?;
+            self.buffer_and_push_chunks(&piece, offset, &mut buffer, pipeline).await?;
             offset += piece.len() as u64;
         };
 
         // Store the file's last chunk only now that the body has ended, so that an oversized body cannot complete
         // it.
-        let has_last_chunk = offset == layout.size() && pipeline.next < layout.count();
+        let has_last_chunk = offset == layout.size() && pipeline.next < layout.chunk_count();
         if has_last_chunk && end != UploadBodyEnd::TooLong {
             pipeline.push(self.take_chunk(pipeline.next, &mut buffer)?).await?;
         }
@@ -164,7 +164,7 @@ impl UploadSession {
     }
 
     /// Adds `piece`, which begins at `offset`, to `buffer`, and pushes each chunk that it completes, except the file's last.
-    async fn split_into_chunks(
+    async fn buffer_and_push_chunks(
         &mut self,
         mut piece: &[u8],
         mut offset: u64,
@@ -248,7 +248,7 @@ struct UploadPipeline {
 
 impl UploadPipeline {
     async fn push(&mut self, chunk: Vec<u8>) -> io::Result<()> {
-        let hashed = self.take_hashed().await?;
+        let hashed = self.await_hashed_chunk().await?;
         let number = self.next;
         let mut hash = self.hash.take();
         self.hashing = Some(ChunkJob::start(move || {
@@ -258,15 +258,15 @@ impl UploadPipeline {
             (hash, chunk)
         }));
         self.next += 1;
-        self.write(hashed, number).await
+        self.encrypt_and_write_chunk(hashed, number).await
     }
 
     async fn flush(&mut self) -> io::Result<()> {
-        let hashed = self.take_hashed().await?;
-        self.write(hashed, self.next).await
+        let hashed = self.await_hashed_chunk().await?;
+        self.encrypt_and_write_chunk(hashed, self.next).await
     }
 
-    async fn take_hashed(&mut self) -> io::Result<Option<Vec<u8>>> {
+    async fn await_hashed_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(job) = self.hashing.take() else { return Ok(None) };
         let (hash, chunk) = job.await_result().await?;
         self.hash = hash;
@@ -274,7 +274,7 @@ impl UploadPipeline {
     }
 
     /// Encrypts and writes `chunk` as number `following - 1`.
-    async fn write(&mut self, chunk: Option<Vec<u8>>, following: u32) -> io::Result<()> {
+    async fn encrypt_and_write_chunk(&mut self, chunk: Option<Vec<u8>>, following: u32) -> io::Result<()> {
         let Some(mut chunk) = chunk else { return Ok(()) };
         let cipher = self.cipher.clone();
         let number = following - 1;

@@ -21,14 +21,14 @@ pub(super) struct PartialChunkFile {
 
 impl PartialChunkFile {
     /// Loads the fragments of the chunk at offset `start`, discarding those of an earlier chunk and any torn by a crash.
-    pub(super) fn load(path: PathBuf, start: u64, cipher: &ChunkCipher) -> io::Result<Self> {
+    pub(super) fn load_and_repair(path: PathBuf, start: u64, cipher: &ChunkCipher) -> io::Result<Self> {
         let mut tail = Self { path, start, bytes: 0, length: 0 };
-        let (buffer, length) = tail.decrypt(cipher)?;
+        let (buffer, length) = tail.read_and_decrypt_fragments(cipher)?;
         tail.bytes = buffer.len() - NONCE_BYTES;
         tail.length = length;
 
         if length == 0 {
-            file::remove(&tail.path)?;
+            file::remove_if_exists(&tail.path)?;
         } else {
             let file = File::options().write(true).open(&tail.path)?;
             file.set_len(length)?;
@@ -39,7 +39,7 @@ impl PartialChunkFile {
     }
 
     pub(super) fn read(&self, cipher: &ChunkCipher) -> io::Result<Vec<u8>> {
-        let (buffer, _) = self.decrypt(cipher)?;
+        let (buffer, _) = self.read_and_decrypt_fragments(cipher)?;
         if buffer.len() - NONCE_BYTES != self.bytes {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the upload's last chunk is damaged"));
         }
@@ -72,11 +72,11 @@ impl PartialChunkFile {
         self.start = start;
         self.bytes = 0;
         self.length = 0;
-        file::remove(&self.path).map(drop)
+        file::remove_if_exists(&self.path).map(drop)
     }
 
     /// The content of the authentic fragments, and where they end in the file.
-    fn decrypt(&self, cipher: &ChunkCipher) -> io::Result<(Vec<u8>, u64)> {
+    fn read_and_decrypt_fragments(&self, cipher: &ChunkCipher) -> io::Result<(Vec<u8>, u64)> {
         let mut stored = match std::fs::read(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             stored => stored?,

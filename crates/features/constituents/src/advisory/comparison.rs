@@ -68,7 +68,7 @@ pub(super) fn is_listed_model(product: &RegisteredProduct, listed: &ListedProduc
     listed.models.iter().any(|model| matches!(product.find_best_fit(model, false), Some((NameFit::Whole, _))))
 }
 
-pub(super) fn compare_product<'a>(
+pub(super) fn compare_product_versions<'a>(
     product: &RegisteredProduct,
     listed: &'a ListedProduct,
     name: &NameMatch,

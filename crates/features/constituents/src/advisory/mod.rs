@@ -12,9 +12,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use self::comparison::{NameMatch, ProductComparison, compare_product, is_listed_model, match_name};
-use self::tree::{AdvisoryProductTree, ListedProduct, get_array, get_text};
-use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, most_severe_verdict};
+use self::comparison::{NameMatch, ProductComparison, compare_product_versions, is_listed_model, match_name};
+use self::tree::{AdvisoryProductTree, ListedProduct, iter_array_field, get_text};
+use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, find_most_severe_verdict};
 use crate::product::{NameFit, RegisteredProduct, build_lookup_keys};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 
@@ -33,7 +33,7 @@ pub(crate) struct Advisory {
     /// The products for which no vulnerability gives a status. An informational advisory has only these.
     unstated: AdvisoryVulnerability,
     is_exercise: bool,
-    /// By [`RegisteredProduct::identity`]. Constituents register one name in many versions, and names cost most to compare.
+    /// By [`RegisteredProduct::versionless_key`]. Constituents register one name in many versions, and names cost most to compare.
     match_cache: Mutex<HashMap<String, NameMatches>>,
 }
 
@@ -58,25 +58,25 @@ impl AdvisoryVulnerability {
         let product_status = vulnerability.get("product_status").unwrap_or(&Value::Null);
         let mut statuses = Vec::new();
         for (key, status) in STATUSES {
-            for product in tree.find_positions(product_status, key) {
+            for product in tree.resolve_product_ids(product_status, key) {
                 statuses.push((product, status));
             }
         }
 
-        let vendor_id = get_array(vulnerability, "ids").find_map(|id| get_text(id, "text"));
+        let vendor_id = iter_array_field(vulnerability, "ids").find_map(|id| get_text(id, "text"));
         let id = get_text(vulnerability, "cve").or(vendor_id).or(get_text(vulnerability, "title")).map(str::to_owned);
         let remediations =
-            get_array(vulnerability, "remediations").map(|entry| Remediation::from_csaf(entry, tree, groups));
+            iter_array_field(vulnerability, "remediations").map(|entry| Remediation::from_csaf(entry, tree, groups));
         Self { id, statuses, remediations: remediations.collect() }
     }
 
     /// Gathers the products that have no status, so that they can still match, as uncertain.
     fn from_unstated_products(document: &Value, tree: &AdvisoryProductTree, findings: &[Self]) -> Self {
         let mut products_with_status = Vec::new();
-        for (vulnerability, finding) in get_array(document, "vulnerabilities").zip(findings) {
+        for (vulnerability, finding) in iter_array_field(document, "vulnerabilities").zip(findings) {
             products_with_status.extend(finding.statuses.iter().map(|(product, _)| *product));
             if let Some(product_status) = vulnerability.get("product_status") {
-                products_with_status.extend(tree.find_positions(product_status, "recommended"));
+                products_with_status.extend(tree.resolve_product_ids(product_status, "recommended"));
             }
         }
 
@@ -94,8 +94,8 @@ impl Remediation {
                 details: get_text(remediation, "details").unwrap_or_default().to_owned(),
                 url: get_text(remediation, "url").map(str::to_owned),
             },
-            products: tree.find_positions(remediation, "product_ids"),
-            groups: get_array(remediation, "group_ids").filter_map(|id| groups.get(&id.as_str()).copied()).collect(),
+            products: tree.resolve_product_ids(remediation, "product_ids"),
+            groups: iter_array_field(remediation, "group_ids").filter_map(|id| groups.get(&id.as_str()).copied()).collect(),
         }
     }
 }
@@ -113,20 +113,20 @@ impl Advisory {
 
         let mut groups = Vec::new();
         let mut group_positions = GroupPositions::new();
-        for group in get_array(products, "product_groups") {
+        for group in iter_array_field(products, "product_groups") {
             group_positions.insert(get_text(group, "group_id"), groups.len());
-            groups.push(HashSet::from_iter(tree.find_positions(group, "product_ids")));
+            groups.push(HashSet::from_iter(tree.resolve_product_ids(group, "product_ids")));
         }
 
         let mut findings = Vec::new();
-        for vulnerability in get_array(document, "vulnerabilities") {
+        for vulnerability in iter_array_field(document, "vulnerabilities") {
             findings.push(AdvisoryVulnerability::from_csaf(vulnerability, &tree, &group_positions));
         }
         let unstated = AdvisoryVulnerability::from_unstated_products(document, &tree, &findings);
         Self { tree, title, groups, findings, unstated, is_exercise, match_cache: Mutex::default() }
     }
 
-    /// The look-up keys of its products, for comparing with [`RegisteredProduct::lookup_keys`] and [`RegisteredProduct::possible_order_numbers`].
+    /// The look-up keys of its products, for comparing with [`RegisteredProduct::build_advisory_lookup_keys`] and [`RegisteredProduct::possible_order_numbers`].
     pub(crate) fn product_lookup_keys(&self) -> impl Iterator<Item = &str> {
         self.tree.keys.iter().map(String::as_str)
     }
@@ -138,12 +138,12 @@ impl Advisory {
 
     /// Whether it names a product, in whatever version and with whatever status.
     pub(crate) fn mentions_product(&self, product: &RegisteredProduct) -> bool {
-        !self.find_name_matches(product).is_empty() || self.match_by_title("", product).is_some()
+        !self.find_name_matches_cached(product).is_empty() || self.match_by_title("", product).is_some()
     }
 
     fn shares_lookup_key_with(&self, product: &RegisteredProduct) -> bool {
         product
-            .lookup_keys()
+            .build_advisory_lookup_keys()
             .into_iter()
             .chain(product.possible_order_numbers())
             .any(|key| self.tree.keys.contains(&key))
@@ -155,7 +155,7 @@ impl Advisory {
             return None;
         }
 
-        let comparison = compare_product(product, title, &match_name(product, title)?);
+        let comparison = compare_product_versions(product, title, &match_name(product, title)?);
         if comparison.fit < NameFit::Part || comparison.is_inside == Some(false) {
             return None;
         }
@@ -175,7 +175,7 @@ impl Advisory {
     ) -> Option<AssetMatchReason> {
         let (verdict, products) = self.assess_vulnerability(&self.unstated, compared)?;
         let vulnerabilities = self.list_affecting_vulnerabilities();
-        Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, self.first_label(&products)) })
+        Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, self.find_first_product_label(&products)) })
     }
 
     /// The vulnerabilities that affect any of its products.
@@ -187,7 +187,7 @@ impl Advisory {
         ids.map(|id| Vulnerability { id, exploited: None }).collect()
     }
 
-    fn first_label(&self, products: &BTreeSet<usize>) -> &str {
+    fn find_first_product_label(&self, products: &BTreeSet<usize>) -> &str {
         products.first().and_then(|at| self.tree.entries.get(*at)).map_or("", |entry| &entry.label)
     }
 
@@ -205,8 +205,8 @@ impl Advisory {
     }
 
     /// The listed products that a name fits; none if the index would not lead to this advisory.
-    fn find_name_matches(&self, product: &RegisteredProduct) -> NameMatches {
-        if let Some(known) = self.match_cache.lock().get(product.identity()) {
+    fn find_name_matches_cached(&self, product: &RegisteredProduct) -> NameMatches {
+        if let Some(known) = self.match_cache.lock().get(product.versionless_key()) {
             return known.clone();
         }
         if !self.shares_lookup_key_with(product) {
@@ -219,7 +219,7 @@ impl Advisory {
         if cache.len() >= REMEMBERED_MAX {
             cache.clear();
         }
-        cache.entry(product.identity().to_owned()).or_insert(Arc::new(found)).clone()
+        cache.entry(product.versionless_key().to_owned()).or_insert(Arc::new(found)).clone()
     }
 
     /// Finds the listed products that fit best. If a name matches exactly, longer names refer to other products.
@@ -236,7 +236,7 @@ impl Advisory {
 
     /// Matches a product that is registered as `asset`, returning one match per status. The `exploited` flags are filled in later.
     pub(crate) fn match_product(&self, asset: &str, product: &RegisteredProduct) -> Vec<AssetMatchReason> {
-        let matches = self.find_name_matches(product);
+        let matches = self.find_name_matches_cached(product);
         if matches.is_empty() {
             return Vec::from_iter(self.match_by_title(asset, product));
         }
@@ -246,7 +246,7 @@ impl Advisory {
         for (position, name) in matches.iter() {
             if let (Some(comparison), Some(listed)) = (comparisons.get_mut(*position), self.tree.listed.get(*position))
             {
-                *comparison = Some(compare_product(product, listed, name));
+                *comparison = Some(compare_product_versions(product, listed, name));
             }
         }
 
@@ -263,7 +263,7 @@ impl Advisory {
         let mut seen_fixes = HashSet::new();
         for finding in &self.findings {
             let Some((verdict, products)) = self.assess_vulnerability(finding, comparisons) else { continue };
-            let label = self.first_label(&products);
+            let label = self.find_first_product_label(&products);
             let reason = reasons.entry(verdict).or_insert_with(|| self.build_reason(asset, verdict, label));
             if let Some(id) = &finding.id {
                 reason.vulnerabilities.push(Vulnerability { id: id.clone(), exploited: None });
@@ -292,7 +292,7 @@ impl Advisory {
                 }
             }
         }
-        most_severe_verdict(&hits)
+        find_most_severe_verdict(&hits)
     }
 
     fn is_remediation_for(&self, remediation: &Remediation, products: &BTreeSet<usize>) -> bool {

@@ -6,7 +6,7 @@ use cresset_interop::assets::Product;
 use serde_json::Value;
 
 use crate::product::{
-    ListedName, NameRole, ProductVersionSet, build_lookup_keys, expand_model_names, is_version, parse_order_number,
+    ListedName, NameRole, ProductVersionSet, build_lookup_keys, expand_model_names, starts_like_version, parse_order_number,
     split_name_and_version, strip_case_and_punctuation,
 };
 
@@ -74,7 +74,7 @@ impl<'d> BranchContext<'d> {
             "product_name" => self.product = name,
             "product_version" | "product_version_range" => self.version = name,
             // Cisco gives only the series, such as 15.2, as the version. The exact release is in this child branch.
-            "service_pack" | "patch_level" if name.is_some_and(|name| is_version(name) && name.contains('.')) => {
+            "service_pack" | "patch_level" if name.is_some_and(|name| starts_like_version(name) && name.contains('.')) => {
                 self.version = name;
             }
             _ => {}
@@ -83,7 +83,7 @@ impl<'d> BranchContext<'d> {
     }
 
     /// The version that the branches state for a product, without the product's name, which some vendors repeat there.
-    fn stated_version(self, full_name: &str, version_in_name: Option<&'d str>) -> Option<&'d str> {
+    fn extract_stated_version(self, full_name: &str, version_in_name: Option<&'d str>) -> Option<&'d str> {
         let stated = self.version?;
         if let Some(product) = self.product
             && let Some(rest) = stated.strip_prefix(product)
@@ -121,7 +121,7 @@ impl ListedProduct {
 
     /// The products in a title that begins with the vendor, as CISA writes them. The tree may list only their parts or models.
     pub(super) fn from_title(title: &str, tree: &Value) -> Option<Self> {
-        let vendors = get_array(tree, "branches").filter(|branch| get_text(branch, "category") == Some("vendor"));
+        let vendors = iter_array_field(tree, "branches").filter(|branch| get_text(branch, "category") == Some("vendor"));
         let begins_title = |vendor: &&str| vendor.split([' ', ',']).next() == title.split(' ').next();
         let vendor = vendors.filter_map(|branch| get_text(branch, "name")).find(begins_title)?;
         let (name, version) = split_name_and_version(title);
@@ -139,9 +139,9 @@ impl AdvisoryProductTree {
     pub(super) fn from_csaf(tree: &Value) -> Self {
         let mut read = Self::default();
         read.add_branches(tree, BranchContext::default());
-        get_array(tree, "full_product_names").for_each(|product| read.add_product(product, BranchContext::default()));
-        let mut waiting: Vec<Relationship<'_>> = get_array(tree, "relationships")
-            .chain(get_array(tree, "product_paths"))
+        iter_array_field(tree, "full_product_names").for_each(|product| read.add_product(product, BranchContext::default()));
+        let mut waiting: Vec<Relationship<'_>> = iter_array_field(tree, "relationships")
+            .chain(iter_array_field(tree, "product_paths"))
             .filter_map(parse_relationship)
             .collect();
         for _ in 0..DEPTH_MAX {
@@ -151,8 +151,8 @@ impl AdvisoryProductTree {
     }
 
     /// The positions of the known products whose ids `parent` lists under `key`.
-    pub(super) fn find_positions(&self, parent: &Value, key: &str) -> Vec<usize> {
-        get_array(parent, key).filter_map(|id| self.by_id.get(id.as_str()?).copied()).collect()
+    pub(super) fn resolve_product_ids(&self, parent: &Value, key: &str) -> Vec<usize> {
+        iter_array_field(parent, key).filter_map(|id| self.by_id.get(id.as_str()?).copied()).collect()
     }
 
     /// The entries that the `stated` ones do not account for.
@@ -169,7 +169,7 @@ impl AdvisoryProductTree {
 
     /// The recursion is bounded by the JSON parser's depth limit.
     fn add_branches<'d>(&mut self, parent: &'d Value, above: BranchContext<'d>) {
-        for branch in get_array(parent, "branches") {
+        for branch in iter_array_field(parent, "branches") {
             let here = above.with_branch(branch);
             if let Some(product) = branch.get("product") {
                 self.add_product(product, here);
@@ -203,7 +203,7 @@ impl AdvisoryProductTree {
         }
 
         // Keep a version that the advisory states apart from one that is only guessed from a name.
-        let stated_version = branch.stated_version(full_name, version.as_deref());
+        let stated_version = branch.extract_stated_version(full_name, version.as_deref());
         let version_in_full_name = if branch.version.is_none() { split_name_and_version(full_name).1 } else { None };
         let guessed_version = version.as_deref().or(version_in_full_name.as_deref());
 
@@ -222,7 +222,7 @@ impl AdvisoryProductTree {
     /// Adds the order numbers from a product's identification helper, and from brackets in its own name.
     fn add_order_numbers(&mut self, product: &Value, listed: &mut ListedProduct) {
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        for number in get_array(helper, "model_numbers").chain(get_array(helper, "skus")).filter_map(Value::as_str) {
+        for number in iter_array_field(helper, "model_numbers").chain(iter_array_field(helper, "skus")).filter_map(Value::as_str) {
             listed.numbers.extend(parse_order_number(number));
             self.keys.extend(parse_order_number(number));
         }
@@ -283,7 +283,7 @@ impl AdvisoryProductTree {
 /// Parses the CPE name and the package URLs of a CSAF product.
 fn parse_identifiers(product: &Value) -> Vec<Product> {
     let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-    let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(get_array(helper, "purls"));
+    let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(iter_array_field(helper, "purls"));
     fields.filter_map(|text| Product::read(text.as_str()?)).collect()
 }
 
@@ -297,13 +297,13 @@ fn parse_relationship(definition: &Value) -> Option<Relationship<'_>> {
     let mut references = vec![(first, ComponentRelation::Itself)];
     references.extend(get_text(definition, "relates_to_product_reference").map(|id| (id, relation(definition))));
     references.extend(
-        get_array(definition, "subpaths")
+        iter_array_field(definition, "subpaths")
             .filter_map(|subpath| Some((get_text(subpath, "next_product_reference")?, relation(subpath)))),
     );
     Some((definition.get("full_product_name")?, references))
 }
 
-pub(super) fn get_array<'d>(parent: &'d Value, key: &str) -> std::slice::Iter<'d, Value> {
+pub(super) fn iter_array_field<'d>(parent: &'d Value, key: &str) -> std::slice::Iter<'d, Value> {
     parent.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default().iter()
 }
 

@@ -93,7 +93,7 @@ impl MatchUncertainty {
 ///
 /// A hit is an entry of a CSAF advisory that matches a product which an organisation has registered. A verdict is
 /// a status, such as affected, with the reason for any doubt. Verdicts sort with the most severe first.
-pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, BTreeSet<usize>)> {
+pub(super) fn find_most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, BTreeSet<usize>)> {
     // In a direct hit, the registered product is the component itself, and not something that contains or hosts it.
     let direct = Vec::from_iter(hits.iter().filter(|hit| hit.relation == ComponentRelation::Itself));
     let is_known_safe = direct.iter().copied().any(Hit::is_known_safe);

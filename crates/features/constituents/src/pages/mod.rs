@@ -12,7 +12,7 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_policy::ExportSurface;
 use cresset_ui::{
-    CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, download_response, parse_object_id, render,
+    CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, build_download_response, parse_object_id, render,
 };
 
 use crate::audience::{ConcernedAccount, ConcernedAccounts};
@@ -67,7 +67,7 @@ struct ReasonLine {
     more_fixes: usize,
 }
 
-pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
+pub(crate) fn build_router(concerns: Arc<ConcernService>) -> Router {
     Router::new()
         .route("/objects/{uuid}/constituents", get(show_audience))
         .route("/objects/{uuid}/constituents.csv", get(download_audience))
@@ -84,7 +84,7 @@ async fn show_audience(
 ) -> PageResult {
     let audience = load_audience(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
     let total = audience.count();
-    let excluded = audience.count_excluded();
+    let excluded = audience.count_without_read_access();
     let pager = Pager::with_page_size(&query, total, ACCOUNTS_PER_PAGE, false);
     let row = |mut account: ConcernedAccount| {
         let cell = ReasonsCell::new(std::mem::take(&mut account.reasons), account.readable);
@@ -167,7 +167,7 @@ async fn load_newest_concerns(
 }
 
 fn build_csv_response(name: &str, id: &str, text: String) -> Response {
-    download_response(&format!("{name}-{id}.csv"), CSV, text)
+    build_download_response(&format!("{name}-{id}.csv"), CSV, text)
 }
 
 impl ReasonsCell {

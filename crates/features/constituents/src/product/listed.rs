@@ -2,7 +2,7 @@
 
 use cresset_interop::assets::{Product, ProductNotation};
 
-use super::words::{Word, find_vendor_ends, mark_suffixes_optional, split_words, strip_case_and_punctuation};
+use super::words::{Word, find_vendor_prefix_ends, mark_suffixes_optional, split_words, strip_case_and_punctuation};
 
 /// What follows these words is not part of the product.
 const EXCLUSIONS: [&str; 3] = ["excluding", "excl", "except"];
@@ -49,7 +49,7 @@ impl ListedName {
         let is_name = |name: &Vec<Word>| name.iter().any(|word| word.text.len() > 1 && !word.is_company_word());
         let vendors: Vec<Vec<Word>> = vendors.filter(is_name).take(VENDORS_MAX).collect();
 
-        let (name, numbers) = split_words_and_numbers(product);
+        let (name, numbers) = split_words_and_order_numbers(product);
         let mut name = mark_suffixes_optional(name);
         let repeated = vendors.iter().filter_map(|vendor| count_vendor_words(&name, vendor)).max().unwrap_or(0);
         name.iter_mut().take(repeated).for_each(|word| word.is_optional = true);
@@ -72,17 +72,17 @@ impl ListedName {
 
     /// The series that this names, each as the words that its members have: `S7-300` and `S7-400` in `SIMATIC S7-300/400 CPU family`.
     pub(super) fn list_series(&self) -> Vec<Vec<Word>> {
-        let Some(first) = self.words.iter().position(Word::is_model) else { return Vec::new() };
+        let Some(first) = self.words.iter().position(Word::is_model_number) else { return Vec::new() };
         if self.words.iter().any(|word| word.is_any_of(&["family", "series"])) {
             let before = first.checked_sub(1).and_then(|at| self.words.get(at));
             let with_letters = |model: &Word| {
                 let letters = if model.starts_with_digit() { before } else { None };
                 Vec::from_iter(letters.into_iter().chain([model]).cloned())
             };
-            return self.words.iter().filter(|word| word.is_model() && !word.is_optional).map(with_letters).collect();
+            return self.words.iter().filter(|word| word.is_model_number() && !word.is_optional).map(with_letters).collect();
         }
 
-        let ends_in_model = self.words.iter().rfind(|word| !word.is_optional).is_some_and(Word::is_model);
+        let ends_in_model = self.words.iter().rfind(|word| !word.is_optional).is_some_and(Word::is_model_number);
         let is_series = ends_in_model && self.role == NameRole::Own && self.numbers.is_empty();
         Vec::from_iter(is_series.then(|| self.words.clone()))
     }
@@ -108,11 +108,11 @@ pub(crate) fn expand_model_names(name: &str) -> Vec<String> {
 
 /// The number of words with which a name repeats its vendor. Words such as `Automation` after those belong to the product.
 fn count_vendor_words(name: &[Word], vendor: &[Word]) -> Option<usize> {
-    find_vendor_ends(name, vendor).into_iter().rfind(|end| *end <= vendor.len())
+    find_vendor_prefix_ends(name, vendor).into_iter().rfind(|end| *end <= vendor.len())
 }
 
 /// Separates the words of a name from the order numbers in its brackets.
-fn split_words_and_numbers(product: &str) -> (Vec<Word>, Vec<String>) {
+fn split_words_and_order_numbers(product: &str) -> (Vec<Word>, Vec<String>) {
     let mut name = Vec::<Word>::new();
     let mut numbers = Vec::new();
 

@@ -7,7 +7,7 @@ use cresset_interop::assets::{Product, ProductNotation};
 use super::listed::{ListedName, NameRole, parse_order_number};
 use super::version::{is_revision, split_name_and_version};
 use super::words::{
-    Word, contains_required_words_in_order, find_vendor_ends, join_words, mark_suffixes_optional, split_words,
+    Word, contains_required_words_in_order, find_vendor_prefix_ends, join_words, mark_suffixes_optional, split_words,
 };
 
 /// What people call products that their vendors spell out.
@@ -128,7 +128,7 @@ impl RegisteredProduct {
     }
 
     /// A text that is equal for two products only if they differ in nothing but their versions.
-    pub(crate) fn identity(&self) -> &str {
+    pub(crate) fn versionless_key(&self) -> &str {
         &self.identity
     }
 
@@ -147,15 +147,15 @@ impl RegisteredProduct {
 
     /// Look-up keys, of which every advisory that names the product has one among [its
     /// own](super::words::build_lookup_keys).
-    pub(crate) fn lookup_keys(&self) -> BTreeSet<String> {
+    pub(crate) fn build_advisory_lookup_keys(&self) -> BTreeSet<String> {
         self.spellings()
             .filter(|spelling| !spelling.may_be_model)
             .flat_map(|reading| select_lookup_keys(&reading.words))
             .collect()
     }
 
-    /// Like [`Self::lookup_keys`], for names that the registered one may continue: its first word, which tends to be the vendor.
-    pub(crate) fn first_word_lookup_keys(&self) -> BTreeSet<String> {
+    /// Like [`Self::build_advisory_lookup_keys`], for names that the registered one may continue: its first word, which tends to be the vendor.
+    pub(crate) fn build_leading_word_keys(&self) -> BTreeSet<String> {
         self.spellings()
             .flat_map(|spelling| [spelling.words.get(..1), spelling.words.get(..2)])
             .flatten()
@@ -177,7 +177,7 @@ impl RegisteredProduct {
         self.find_order_number_spans().filter(|(.., number)| numbers.contains(number)).any(|(start, end, number)| {
             let others = Vec::from_iter(all.iter().take(start).chain(all.iter().skip(end)).cloned());
             let has_vendor =
-                names.iter().flat_map(|name| &name.vendors).any(|vendor| !find_vendor_ends(all, vendor).is_empty());
+                names.iter().flat_map(|name| &name.vendors).any(|vendor| !find_vendor_prefix_ends(all, vendor).is_empty());
             others.is_empty()
                 || (number.len() >= UNIQUE_NUMBER_BYTES && (has_vendor || start == 0))
                 || names.iter().any(|name| self.match_spelling(&others, name) >= Some(NameFit::Part))
@@ -243,7 +243,7 @@ impl RegisteredProduct {
         } else {
             // The registered name may begin with the vendor.
             let as_written = match_words(registered, name, has_vendor);
-            as_written.max(match_after_vendor(registered, name)).max(match_after_longer_vendor(registered, name))
+            as_written.max(match_after_vendor(registered, name)).max(match_after_extended_vendor_name(registered, name))
         }
     }
 }
@@ -258,7 +258,7 @@ fn expand_short_names(name: &str) -> String {
 fn is_same_vendor(registered: &[Word], listed: &[Word]) -> bool {
     let begins = |one: &[Word], other: &[Word]| {
         (0..one.len()).any(|at| {
-            one.get(at..).is_some_and(|rest| !find_vendor_ends(rest, other).is_empty()) && {
+            one.get(at..).is_some_and(|rest| !find_vendor_prefix_ends(rest, other).is_empty()) && {
                 at == 0 || one.first().is_some_and(|first| first.is_any_of(&["org", "com", "net", "io", "github"]))
             }
         })
@@ -268,17 +268,17 @@ fn is_same_vendor(registered: &[Word], listed: &[Word]) -> bool {
 
 /// Compares `Acme Envoy` with the `Envoy` of `Acme`.
 fn match_after_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
-    let ends = name.vendors.iter().flat_map(|vendor| find_vendor_ends(registered, vendor));
+    let ends = name.vendors.iter().flat_map(|vendor| find_vendor_prefix_ends(registered, vendor));
     ends.filter_map(|end| match_words(registered.get(end..)?, name, true)).max()
 }
 
 /// Compares `Acme Energy Envoy` with the `Envoy` of `Acme`. The vendors may differ, so the fit is at best partial.
-fn match_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
+fn match_after_extended_vendor_name(registered: &[Word], name: &ListedName) -> Option<NameFit> {
     let mut best: Option<NameFit> = None;
     for vendor in &name.vendors {
         // `Acme Medical` is not `Acme Energy`.
         let is_complete = |end: &usize| vendor.iter().skip(*end).all(Word::is_company_word);
-        for end in find_vendor_ends(registered, vendor).into_iter().filter(is_complete) {
+        for end in find_vendor_prefix_ends(registered, vendor).into_iter().filter(is_complete) {
             best = best.max(match_after_business_word(registered.get(end..).unwrap_or_default(), name));
         }
     }
@@ -295,7 +295,7 @@ fn match_after_business_word(words: &[Word], name: &ListedName) -> Option<NameFi
     let product = rest.get(forms..).unwrap_or_default();
 
     // A partial fit needs a model, or `Acme Energy Manager` would fit every manager.
-    let has_model = product.iter().any(Word::is_model);
+    let has_model = product.iter().any(Word::is_model_number);
     match_words(product, name, false).filter(|fit| has_model || *fit == NameFit::Whole)
 }
 
@@ -314,8 +314,8 @@ fn match_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Opti
         return Some(NameFit::Whole);
     }
     if is_subsequence(registered, listed)
-        || has_added_device_kind(registered, listed)
-        || has_platform_first(registered, listed)
+        || matches_without_device_kind(registered, listed)
+        || matches_with_platform_first(registered, listed)
     {
         return Some(NameFit::Part);
     }
@@ -348,18 +348,18 @@ fn is_same_name(registered: &[Word], listed: &[Word]) -> bool {
 }
 
 /// Whether the registered name fits once a kind of device at its end, such as `router`, is left out.
-fn has_added_device_kind(registered: &[Word], listed: &[Word]) -> bool {
+fn matches_without_device_kind(registered: &[Word], listed: &[Word]) -> bool {
     let Some(last) = registered.iter().rposition(|word| !word.is_optional && !word.is_any_of(&KINDS)) else {
         return false;
     };
     let Some((shorter, [.., ending])) = registered.split_at_checked(last + 1) else { return false };
 
-    let may_be_part = ending.is_any_of(&KINDS_OF_RANGES) || shorter.iter().any(Word::is_model);
+    let may_be_part = ending.is_any_of(&KINDS_OF_RANGES) || shorter.iter().any(Word::is_model_number);
     is_same_name(shorter, listed) || (may_be_part && is_subsequence(shorter, listed))
 }
 
 /// Whether `registered` is a name such as `OPC Server for AC 800`, written as `AC 800 OPC Server`.
-fn has_platform_first(registered: &[Word], listed: &[Word]) -> bool {
+fn matches_with_platform_first(registered: &[Word], listed: &[Word]) -> bool {
     let mut halves = listed.splitn(2, |word| word.text == "for");
     let (Some(product), Some(platform)) = (halves.next(), halves.next()) else { return false };
     is_same_name(registered, &[platform, product].concat())
@@ -383,7 +383,7 @@ fn select_lookup_keys(name: &[Word]) -> Vec<String> {
     };
     // A bare number at the end may be a version, which the advisory has elsewhere.
     let is_bare = |word: &Word| !word.is_attached && word.text.bytes().all(|byte| byte.is_ascii_digit());
-    let mut chosen = Vec::from_iter(name.iter().enumerate().filter(|(_, word)| word.is_model()).map(|(at, _)| at));
+    let mut chosen = Vec::from_iter(name.iter().enumerate().filter(|(_, word)| word.is_model_number()).map(|(at, _)| at));
     if chosen.iter().filter_map(|at| name.get(*at)).all(is_bare) {
         chosen.push(name.iter().rposition(is_telling).unwrap_or(0));
     }

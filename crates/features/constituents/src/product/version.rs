@@ -105,13 +105,13 @@ impl ProductVersionSet {
 
     /// Whether a bound begins with the same number as `version`.
     pub(crate) fn shares_major_version(&self, version: &str) -> bool {
-        self.constraints.iter().flatten().any(|(_, bound)| count_shared_parts(version, bound) > 0)
+        self.constraints.iter().flatten().any(|(_, bound)| count_common_leading_parts(version, bound) > 0)
     }
 
     /// For a range with only an upper bound, the number of leading parts that the bound shares with `version`.
     pub(crate) fn count_parts_shared_with_bound(&self, version: &str) -> Option<usize> {
         match self.constraints.as_deref()? {
-            [(Below | UpTo, bound)] => Some(count_shared_parts(version, bound)),
+            [(Below | UpTo, bound)] => Some(count_common_leading_parts(version, bound)),
             _ => None,
         }
     }
@@ -143,11 +143,11 @@ fn satisfies_constraints(constraints: &[(VersionOperator, String)], version: &st
         }
     }
     alternatives.extend(open_lower_bound);
-    three_valued_and(is_allowed, meets_any_alternative(&alternatives))
+    three_valued_and(is_allowed, is_any_true_or_empty(&alternatives))
 }
 
 /// Whether some alternative holds, or there is none. `None` if that depends on an unknown one.
-fn meets_any_alternative(alternatives: &[Option<bool>]) -> Option<bool> {
+fn is_any_true_or_empty(alternatives: &[Option<bool>]) -> Option<bool> {
     if alternatives.is_empty() || alternatives.contains(&Some(true)) {
         Some(true)
     } else if alternatives.contains(&None) {
@@ -163,7 +163,7 @@ fn is_below_nearest_bound(bounds: &[(VersionOperator, String)], version: &str) -
         return Some(false);
     }
 
-    let (operator, nearest) = bounds.iter().max_by_key(|(_, bound)| count_shared_parts(version, bound))?;
+    let (operator, nearest) = bounds.iter().max_by_key(|(_, bound)| count_common_leading_parts(version, bound))?;
     operator.is_satisfied_by(version, nearest).filter(|is_inside| *is_inside)
 }
 
@@ -195,12 +195,12 @@ fn parse_constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
     let mut is_build_word = false;
     for word in normalise_range(text).split_whitespace().filter(|word| !FILLERS.contains(word)) {
         // `17 Update 5` is one version.
-        let is_build_number = is_build_word && is_version(word);
+        let is_build_number = is_build_word && starts_like_version(word);
         is_build_word = POST_RELEASES.contains(&word);
         if is_build_word || is_build_number {
             bounds.last_mut()?.1.extend([" ", word]);
         } else {
-            add_range_word(&mut bounds, &mut pending_operator, word, is_list)?;
+            parse_word_into_bounds(&mut bounds, &mut pending_operator, word, is_list)?;
         }
     }
 
@@ -212,7 +212,7 @@ fn parse_constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
 ///
 /// Advisories state ranges in free text, which is read from left to right. So `8.2` first becomes the exact bound
 /// `(Is, "8.2")`, and a following `earlier` changes that to `(UpTo, "8.2")`.
-fn add_range_word(
+fn parse_word_into_bounds(
     bounds: &mut Vec<(VersionOperator, String)>,
     pending_operator: &mut Option<VersionOperator>,
     word: &str,
@@ -227,7 +227,7 @@ fn add_range_word(
     }
 
     // A version takes the waiting operator, or else is exact.
-    if is_version(version) {
+    if starts_like_version(version) {
         return add_version_bound(bounds, pending_operator.take().unwrap_or(Is), version, is_list);
     }
 
@@ -283,7 +283,7 @@ fn put_lower_bound_first(bounds: &mut [(VersionOperator, String)]) {
     }
 }
 
-pub(crate) fn is_version(word: &str) -> bool {
+pub(crate) fn starts_like_version(word: &str) -> bool {
     word.trim_start_matches(['v', 'V']).starts_with(|first: char| first.is_ascii_digit())
 }
 
@@ -357,11 +357,11 @@ fn split_package_name_and_version(full: &str) -> (String, Option<String>) {
 fn is_version_start(text: &str) -> bool {
     let word = text.split('-').next().unwrap_or_default();
     // IEEE 802.11 is in the names of many devices.
-    let is_number = is_version(word) && word.trim_end_matches('.').contains('.') && !word.starts_with("802.");
+    let is_number = starts_like_version(word) && word.trim_end_matches('.').contains('.') && !word.starts_with("802.");
     is_number || text.starts_with(['<', '>']) || text.starts_with("vers:")
 }
 
-fn count_shared_parts(version: &str, other: &str) -> usize {
+fn count_common_leading_parts(version: &str, other: &str) -> usize {
     let (Some(left), Some(right)) = (split_into_parts(version), split_into_parts(other)) else { return 0 };
     left.iter().zip(&right).take_while(|(one, other)| one == other).count()
 }
@@ -376,13 +376,13 @@ fn may_be_range(word: &str) -> bool {
 
 /// Whether a word is like `r6.05`, which may be a version or a part of the name.
 pub(super) fn is_revision(word: &str) -> bool {
-    word.strip_prefix(['r', 'R']).is_some_and(|number| is_version(number) && number.contains('.'))
+    word.strip_prefix(['r', 'R']).is_some_and(|number| starts_like_version(number) && number.contains('.'))
 }
 
 /// Splits a version into numbers and words, ignoring a leading `v` or package epoch.
 fn split_into_parts(version: &str) -> Option<Vec<VersionPart<'_>>> {
     let version = version.split_once(':').map_or(version, |(_, rest)| rest);
-    let mut rest = Some(version).filter(|version| is_version(version))?.trim_start_matches('v');
+    let mut rest = Some(version).filter(|version| starts_like_version(version))?.trim_start_matches('v');
     let mut parts = Vec::new();
     let is_letter = |c: char| c.is_alphabetic() || c == '*';
     while let Some(start) = rest.find(|c: char| c.is_ascii_digit() || is_letter(c)) {

@@ -37,7 +37,7 @@ impl Word {
         self.is_any_of(&FILLERS) || self.is_any_of(&COMPANY_WORDS)
     }
 
-    pub(super) fn is_model(&self) -> bool {
+    pub(super) fn is_model_number(&self) -> bool {
         self.text.len() >= MODEL_BYTES_MIN && self.text.contains(|c: char| c.is_ascii_digit())
     }
 
@@ -91,7 +91,7 @@ pub(super) fn join_words(words: &[Word]) -> String {
 /// If `name` begins with `vendor`, returns each position in `name` at which the product's own words may begin.
 ///
 /// For the vendor "Siemens" and the name "Siemens AG Simatic", these are 1 and 2.
-pub(super) fn find_vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
+pub(super) fn find_vendor_prefix_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
     // A shortcut: most names differ from the vendor in their very first letter.
     if name.first().and_then(Word::first_byte) != vendor.first().and_then(Word::first_byte) {
         return Vec::new();
@@ -158,7 +158,7 @@ pub(super) fn contains_required_words_in_order(
 
     for at in 0..=sought.len() {
         // From each position, also step over the words of `name` that need no match.
-        reached = skip_words(reached, name, |word| word.is_optional || may_skip(at, word));
+        reached = extend_positions_past_skippable_words(reached, name, |word| word.is_optional || may_skip(at, word));
 
         // After the last sought word, the end of `name` must be reachable.
         let Some(word) = sought.get(at) else { return reached & (1 << name.len()) != 0 };
@@ -180,7 +180,7 @@ pub(super) fn contains_required_words_in_order(
 }
 
 /// Adds to the bit set `reached` the positions in `name` that follow by passing over skippable words.
-fn skip_words(mut reached: u64, name: &[Word], is_skippable: impl Fn(&Word) -> bool) -> u64 {
+fn extend_positions_past_skippable_words(mut reached: u64, name: &[Word], is_skippable: impl Fn(&Word) -> bool) -> u64 {
     for (position, word) in name.iter().enumerate() {
         if reached & (1 << position) != 0 && is_skippable(word) {
             reached |= 1 << (position + 1);

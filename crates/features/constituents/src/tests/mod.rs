@@ -236,7 +236,7 @@ mod slow {
 #[tokio::test(flavor = "multi_thread")]
 async fn feeds_from_extracts_equal_feeds_from_objects_under_each_policy() {
     let (mut hub, concerns) = start().await;
-    let extractors = cresset_gateway::HubFeature::extracts(&*concerns);
+    let extractors = cresset_gateway::HubFeature::extractors(&*concerns);
     drop(concerns);
     let keys = [
         constituent(&hub, "Grid", &[TestPermission::NeedToKnow], &["198.51.100.0/24"]),

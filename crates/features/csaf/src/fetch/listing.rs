@@ -58,7 +58,7 @@ pub(super) async fn list_advisories(
     check_list_count(&lists)?;
 
     // An advisory may be on several lists, so merge them.
-    let mut listing = MergedListing::new(since.and_then(to_start_of_day));
+    let mut listing = MergedListing::new(since.and_then(compute_utc_day_start));
     for list in lists {
         let faults_before = report.faults;
         let result = if has_feeds {
@@ -87,7 +87,7 @@ fn check_list_count(lists: &[AdvisoryList]) -> Result<()> {
 }
 
 /// Returns the time at which `day` begins in UTC.
-fn to_start_of_day(day: Date) -> Option<Timestamp> {
+fn compute_utc_day_start(day: Date) -> Option<Timestamp> {
     day.to_zoned(TimeZone::UTC).ok().map(|start| start.timestamp())
 }
 
@@ -140,7 +140,7 @@ impl MergedListing {
     }
 
     fn mark_incomplete(&mut self, list: &AdvisoryList) {
-        self.strictest_unread = self.strictest_unread.max(list.label().unwrap_or(Tlp::AmberStrict));
+        self.strictest_unread = self.strictest_unread.max(list.parse_label().unwrap_or(Tlp::AmberStrict));
     }
 
     /// Adds the files of one list. Fails once the provider lists too many.
@@ -217,13 +217,13 @@ impl MergedListing {
 }
 
 impl AdvisoryList {
-    fn label(&self) -> Option<Tlp> {
-        self.tlp_label.as_deref().and_then(tlp)
+    fn parse_label(&self) -> Option<Tlp> {
+        self.tlp_label.as_deref().and_then(parse_csaf_tlp)
     }
 }
 
 /// Parses a label only as CSAF spells it, because a misspelt label must not permit sharing.
-pub(super) fn tlp(label: &str) -> Option<Tlp> {
+pub(super) fn parse_csaf_tlp(label: &str) -> Option<Tlp> {
     let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
     Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
 }
@@ -239,9 +239,9 @@ async fn read_feed(
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
         let entry = serde_json::from_str::<RolieEntry>(entry.get());
         let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
-        ListedAdvisory::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.label())
+        ListedAdvisory::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.parse_label())
     });
-    Ok(collect_valid_entries(listed, report))
+    Ok(keep_valid_and_report_invalid(listed, report))
 }
 
 async fn read_directory(
@@ -260,7 +260,7 @@ async fn read_directory(
 
     let lines = changes.trim_start_matches('\u{feff}').lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let listed = lines.map(|(line, number)| parse_changes_line(line, number, &url, list));
-    Ok(collect_valid_entries(listed, report))
+    Ok(keep_valid_and_report_invalid(listed, report))
 }
 
 /// Parses line `number` of the `changes.csv` at `url`.
@@ -270,10 +270,10 @@ fn parse_changes_line(line: &str, number: usize, url: &Url, list: &AdvisoryList)
     };
 
     let [file, updated] = [file, updated].map(|field| field.trim().trim_matches('"'));
-    ListedAdvisory::new(url, file, updated, &[], list.label())
+    ListedAdvisory::new(url, file, updated, &[], list.parse_label())
 }
 
-fn collect_valid_entries(
+fn keep_valid_and_report_invalid(
     entries: impl Iterator<Item = Result<ListedAdvisory>>,
     report: &mut FetchSummary,
 ) -> Vec<ListedAdvisory> {

@@ -43,7 +43,7 @@ impl Connector for CsafFetcher {
             return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }
         let report =
-            self.fetch().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
+            self.fetch_and_publish_advisories().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
         let FetchSummary { published, skipped, failed, .. } = report;
         tracing::info!(provider = self.config.name, published, skipped, failed, "fetched advisories");
         self.handle.set_backlog(failed as u64);
@@ -63,7 +63,7 @@ impl CsafFetcher {
     /// Downloads a provider's new security advisories, verifies them and publishes them at this hub. Returns a
     /// summary of what became of the files. One bad file does not fail the run, but a provider that is down or
     /// throttles requests does. The advisories fetched until then are kept, so the next run need not start over.
-    pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
+    pub(crate) async fn fetch_and_publish_advisories(&self) -> Result<FetchSummary, FetchError> {
         // Ask the provider what it offers, and leave out what earlier runs have dealt with.
         let source = RemoteProvider::fetch_metadata_and_keys(&self.config).await?;
         let mut report = FetchSummary::new(&self.config.name);
@@ -85,10 +85,10 @@ impl CsafFetcher {
             match download {
                 Ok(document) => {
                     outages_in_a_row = 0;
-                    self.add_to_batch(file, document, &mut batch, &mut report).await?;
+                    self.import_advisory_if_new(file, document, &mut batch, &mut report).await?;
                 }
                 Err(error) => {
-                    let probe = handle_failed_download(source, &file, error, &mut outages_in_a_row, &mut report);
+                    let probe = record_failure_and_probe_provider(source, &file, error, &mut outages_in_a_row, &mut report);
                     if let Err(unavailable) = probe.await {
                         break Err(unavailable);
                     }
@@ -97,7 +97,7 @@ impl CsafFetcher {
         };
 
         // Publish what was verified even if the run ended early.
-        self.publish(batch, &mut report).await?;
+        self.publish_batch(batch, &mut report).await?;
         outcome.map(|()| report)
     }
 
@@ -127,7 +127,7 @@ impl CsafFetcher {
 }
 
 /// Reports a file that could not be fetched. Fails if the run must end, because the provider throttles or is down.
-async fn handle_failed_download(
+async fn record_failure_and_probe_provider(
     source: &RemoteProvider<'_>,
     file: &ListedAdvisory,
     error: FetchError,

@@ -18,7 +18,7 @@ use cresset_provenance::StoreError;
 
 use super::CsafFetcher;
 use super::error::{FetchError, Result};
-use super::listing::tlp;
+use super::listing::parse_csaf_tlp;
 use super::locations::ListedAdvisory;
 use super::report::FetchSummary;
 
@@ -86,7 +86,7 @@ impl CsafFetcher {
     /// Adds a downloaded security advisory to the batch that awaits publication, if it is a new revision and this
     /// provider may change it: one vendor must not overwrite another's advisory. May first publish the batch to
     /// make room. Other files are recorded in `report` as refused, deferred or skipped.
-    pub(super) async fn add_to_batch(
+    pub(super) async fn import_advisory_if_new(
         &self,
         file: ListedAdvisory,
         document: Vec<u8>,
@@ -112,16 +112,16 @@ impl CsafFetcher {
 
         // Make room by publishing what has been collected so far.
         if !batch.can_add(&uuid, file.label) {
-            self.publish(std::mem::take(batch), report).await?;
+            self.publish_batch(std::mem::take(batch), report).await?;
         }
 
         // Compare the advisory with the revision that the hub already has.
-        match self.claim_revision(&advisory).map_err(|error| FetchError::Paused(error.message))? {
+        match self.claim_revision_if_new(&advisory).map_err(|error| FetchError::Paused(error.message))? {
             // Not seen before, and now reserved for this provider.
             RevisionStatus::New => batch.add(uuid, PendingAdvisory { file, document, revision }),
 
             // We have this revision, so the file should be unchanged.
-            RevisionStatus::Current => self.detect_change_without_revision(&file, uuid, &revision, report)?,
+            RevisionStatus::Current => self.skip_or_report_silent_change(&file, uuid, &revision, report)?,
 
             // Outdated, withdrawn, or owned by somebody else.
             RevisionStatus::Other => self.skip_file(&file, report)?,
@@ -132,7 +132,7 @@ impl CsafFetcher {
     /// Handles an advisory that was downloaded again under a revision number that we have already published. An
     /// identical file is skipped. If the provider has silently edited it, that is reported as a failure: the edit
     /// cannot be published, because a version must be identical at every hub.
-    fn detect_change_without_revision(
+    fn skip_or_report_silent_change(
         &self,
         file: &ListedAdvisory,
         uuid: ObjectUuid,
@@ -165,7 +165,7 @@ impl CsafFetcher {
     }
 
     /// Claims a revision for this provider, unless it is known or has another owner. The document's publisher field is untrusted.
-    fn claim_revision(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
+    fn claim_revision_if_new(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
         let object = advisory.uuid();
         let organisation = derive_source_organisation_id(&format!("csaf/{}", self.config.name));
 
@@ -177,7 +177,7 @@ impl CsafFetcher {
             OwnershipClaim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
 
         // Never republish an advisory that the operator has withdrawn.
-        let newest = self.publisher.known_versions(&object)?.pop();
+        let newest = self.publisher.list_known_versions(&object)?.pop();
         let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
         let is_superseded = newest.is_some_and(|known| !known.is_live_local() || known.version() > advisory.version);
         if is_superseded || self.publisher.has_other_owner(&claim)? {
@@ -192,7 +192,7 @@ impl CsafFetcher {
 
     /// Publishes a batch. An invalid advisory fails the whole request, so a rejected batch is halved until it is
     /// isolated.
-    pub(super) async fn publish(&self, batch: AdvisoryBatch, report: &mut FetchSummary) -> Result<()> {
+    pub(super) async fn publish_batch(&self, batch: AdvisoryBatch, report: &mut FetchSummary) -> Result<()> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let Some(rejection) = self.try_publish_part(&part, batch.label, report).await? else { continue };
@@ -273,6 +273,6 @@ fn parse_metadata_and_tlp(document: &[u8]) -> Result<(Advisory, Option<Tlp>), St
     let parsed = json::parse_large(document).map_err(|error| error.to_string())?;
     let advisory = Advisory::read(&parsed).map_err(|error| error.to_string())?;
     let label = ["document", "distribution", "tlp", "label"].into_iter().try_fold(&parsed, |value, key| value.get(key));
-    let label = label.and_then(|label| tlp(&label.text()?));
+    let label = label.and_then(|label| parse_csaf_tlp(&label.text()?));
     Ok((advisory, label))
 }

@@ -204,7 +204,7 @@ impl<'a> RemoteProvider<'a> {
 
         let server = self.get_or_create_client(target.origin(), is_from_home)?;
         let path = target.path().trim_start_matches('/');
-        let mut request = server.request_with_query(Method::GET, path, target.query());
+        let mut request = server.build_request_with_query(Method::GET, path, target.query());
         if is_configured_server && let Some(key) = &self.authorization {
             request = request.header(AUTHORIZATION, key);
         }

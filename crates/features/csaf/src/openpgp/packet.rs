@@ -98,15 +98,15 @@ pub(super) fn build_signed_message(data: &[u8], hashed: &[u8]) -> Vec<u8> {
     [data, hashed, &[4, 0xff], &(hashed.len() as u32).to_be_bytes()].concat()
 }
 
-pub(super) fn fingerprint(key: &[u8]) -> Vec<u8> {
+pub(super) fn compute_fingerprint(key: &[u8]) -> Vec<u8> {
     digest(&SHA1_FOR_LEGACY_USE_ONLY, &encode_key_for_hashing(key)).as_ref().to_vec()
 }
 
-pub(super) fn fingerprint_text(key: &[u8]) -> String {
-    HEXUPPER.encode(&fingerprint(key))
+pub(super) fn compute_hex_fingerprint(key: &[u8]) -> String {
+    HEXUPPER.encode(&compute_fingerprint(key))
 }
 
-pub(super) fn armor(kind: &str, bytes: &[u8]) -> String {
+pub(super) fn encode_ascii_armor(kind: &str, bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64.encode(line)).collect();
     // The checksum is optional, but older GnuPG misreads some texts without it.
     let [_, checksum @ ..] = crc24(bytes).to_be_bytes();

@@ -31,7 +31,7 @@ impl SigningKey {
     }
 
     pub(crate) fn fingerprint(&self) -> String {
-        packet::fingerprint_text(&self.public)
+        packet::compute_hex_fingerprint(&self.public)
     }
 
     /// The armored public key with a self-certified user ID.
@@ -44,16 +44,16 @@ impl SigningKey {
             packet::encode_packet(USER_ID, user.as_bytes()),
             self.build_signature_packet(POSITIVE_CERTIFICATION, &certified, self.created, &flags),
         ];
-        packet::armor("PUBLIC KEY BLOCK", &packets.concat())
+        packet::encode_ascii_armor("PUBLIC KEY BLOCK", &packets.concat())
     }
 
     /// An armored detached signature, dated `time` or, if that is earlier, the key's creation.
     pub(crate) fn sign(&self, document: &[u8], time: u32) -> String {
-        packet::armor("SIGNATURE", &self.build_signature_packet(BINARY_DOCUMENT, document, time.max(self.created), &[]))
+        packet::encode_ascii_armor("SIGNATURE", &self.build_signature_packet(BINARY_DOCUMENT, document, time.max(self.created), &[]))
     }
 
     fn build_signature_packet(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
-        let fingerprint = packet::fingerprint(&self.public);
+        let fingerprint = packet::compute_fingerprint(&self.public);
         let hashed = encode_hashed_fields(kind, time, &fingerprint, extra_subpackets);
 
         let hash = digest(&SHA512, &packet::build_signed_message(data, &hashed));

@@ -97,7 +97,7 @@ impl Certificate {
             }
         }
 
-        Ok(Self { fingerprint: packet::fingerprint_text(body), signing_keys: select_signing_keys(&primary, &subkeys) })
+        Ok(Self { fingerprint: packet::compute_hex_fingerprint(body), signing_keys: select_signing_keys(&primary, &subkeys) })
     }
 }
 
@@ -284,14 +284,14 @@ impl<'a> Signature<'a> {
         }
 
         match self.kind {
-            BINARY_DOCUMENT => self.check_with_any_key(document, certificates, created),
-            TEXT_DOCUMENT => self.check_with_any_key(&convert_to_crlf(document), certificates, created),
+            BINARY_DOCUMENT => self.verify_with_any_key(document, certificates, created),
+            TEXT_DOCUMENT => self.verify_with_any_key(&convert_to_crlf(document), certificates, created),
             _ => Err(Mismatch),
         }
     }
 
     /// Tries each key that was valid at the time of signing. One match is enough.
-    fn check_with_any_key(&self, data: &[u8], certificates: &[Certificate], created: usize) -> Result<(), PgpError> {
+    fn verify_with_any_key(&self, data: &[u8], certificates: &[Certificate], created: usize) -> Result<(), PgpError> {
         let mut error = Mismatch;
         let keys = certificates.iter().flat_map(|certificate| &certificate.signing_keys);
         for (key, _) in keys.filter(|(_, expiry)| created < *expiry) {

@@ -67,7 +67,7 @@ pub(super) struct AdvisoryCatalogue<'a> {
 impl AdvisoryCatalogue<'_> {
     /// All advisories, the latest change first.
     pub(super) fn list_all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
-        let mut entries = self.assign_paths(self.reader.scan_candidates(&Query::default()))?;
+        let mut entries = self.build_entries_with_unique_paths(self.reader.scan_candidates(&Query::default()))?;
         entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
         Ok(entries)
     }
@@ -109,12 +109,12 @@ impl AdvisoryCatalogue<'_> {
         // If the ID is withheld, the object's UUID is used instead.
         let terms =
             [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(SearchTerm::Element).collect();
-        self.assign_paths(self.reader.scan_candidates(&Query { terms: vec![terms], ..Query::default() }))
+        self.build_entries_with_unique_paths(self.reader.scan_candidates(&Query { terms: vec![terms], ..Query::default() }))
     }
 
     /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID
     /// suffix.
-    fn assign_paths(
+    fn build_entries_with_unique_paths(
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
     ) -> Result<Vec<AdvisoryEntry>, StoreError> {

@@ -29,7 +29,7 @@ impl CsafProvider {
 
         let row = match self.secrets.get(ROW)? {
             Some(stored) => Zeroizing::new(stored),
-            None => self.generate_key()?,
+            None => self.generate_and_store_key()?,
         };
         let key = row.split_first_chunk().and_then(|(created, seed)| {
             SigningKey::from_seed(seed.try_into().ok()?, u32::from_be_bytes(*created)).ok()
@@ -38,7 +38,7 @@ impl CsafProvider {
         Ok(cached.insert(Arc::new(key)).clone())
     }
 
-    fn generate_key(&self) -> Result<Zeroizing<Vec<u8>>, HttpError> {
+    fn generate_and_store_key(&self) -> Result<Zeroizing<Vec<u8>>, HttpError> {
         let mut row = Zeroizing::new(vec![0; ROW_BYTES]);
         let (created, seed) = row.split_at_mut(4);
         created.copy_from_slice(&to_backdated_timestamp(self.hub.now().0).to_be_bytes());

@@ -19,12 +19,12 @@ use crate::{CsafGateway, ProviderConfig, SourceConfig};
 /// The problem in the status after a run.
 async fn problem(hub: &TestGateway, source: SourceConfig) -> String {
     let mut fetcher = CsafFetcher::new(&hub.context, source);
-    fetcher.step(StepTrigger::Schedule).await.unwrap();
+    fetcher.run_sync_step(StepTrigger::Schedule).await.unwrap();
     fetcher.handle.status().error.unwrap_or_default().to_string()
 }
 
 async fn counts(hub: &TestGateway, source: SourceConfig) -> (usize, usize, usize) {
-    let FetchSummary { published, skipped, failed, .. } = CsafFetcher::new(&hub.context, source).fetch().await.unwrap();
+    let FetchSummary { published, skipped, failed, .. } = CsafFetcher::new(&hub.context, source).fetch_and_publish_advisories().await.unwrap();
     (published, skipped, failed)
 }
 
@@ -52,7 +52,7 @@ async fn only_verified_and_valid_advisories_are_published() {
     assert_eq!(counts(&hub, SourceConfig { allow_unsigned: true, ..source(&vendor.server) }).await, (1, 3, 2));
     assert_eq!(index(&hub, "white").await, "good unsigned ");
     let pinned = SourceConfig { fingerprints: vec!["AB".repeat(20)], ..source(&vendor.server) };
-    let error = CsafFetcher::new(&hub.context, pinned).fetch().await.unwrap_err().to_string();
+    let error = CsafFetcher::new(&hub.context, pinned).fetch_and_publish_advisories().await.unwrap_err().to_string();
     assert!(error.contains("no usable OpenPGP key"), "{error}");
     assert_eq!(hub.files_containing("red-canary"), Vec::<std::path::PathBuf>::new());
 }
@@ -64,7 +64,7 @@ async fn a_run_resumes_after_an_outage_and_a_restart_and_takes_revisions() {
     vendor.offer("a", &advisory("a", "WHITE"));
     vendor.offer("b", &advisory("b", "WHITE"));
     vendor.put("b.json", "shut down".to_owned());
-    assert!(CsafFetcher::new(&hub.context, source(&vendor.server)).fetch().await.is_err());
+    assert!(CsafFetcher::new(&hub.context, source(&vendor.server)).fetch_and_publish_advisories().await.is_err());
     assert_eq!(index(&hub, "white").await, "a ");
 
     let hub = mounted(hub.restart().await, false);
@@ -89,7 +89,7 @@ async fn a_provider_changes_no_other_advisory_and_leads_to_no_other_internal_ser
     assert_eq!(index(&hub, "green").await, "ours ");
 
     vendor.list_key(&format!("{}/.well-known/csaf/key.asc", internal.server.url()));
-    let error = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch().await.unwrap_err().to_string();
+    let error = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch_and_publish_advisories().await.unwrap_err().to_string();
     assert!(error.contains("not on the public internet") && internal.requests.lock().is_empty(), "{error}");
 }
 
@@ -120,7 +120,7 @@ async fn a_missing_feed_and_an_invalid_entry_fail_alone_and_are_reported() {
     let mut metadata: Value = serde_json::from_str(&vendor.files.lock()["provider-metadata.json"]).unwrap();
     metadata["distributions"] = json!([{ "rolie": { "feeds": feeds } }]);
     vendor.put("provider-metadata.json", metadata.to_string());
-    let error = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch().await.unwrap_err().to_string();
+    let error = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch_and_publish_advisories().await.unwrap_err().to_string();
     assert!(error.contains("status 404"), "{error}");
 
     let feed = |entries: Value| json!({ "feed": { "entry": entries } }).to_string();
@@ -147,7 +147,7 @@ async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
     }
     let mut fetcher = CsafFetcher::new(&hub.context, source(&vendor.server));
     vendor.put("a.json", "slow down".to_owned());
-    assert_eq!(fetcher.step(StepTrigger::Schedule).await.unwrap_err().retry_after, Some(Duration::from_secs(600)));
+    assert_eq!(fetcher.run_sync_step(StepTrigger::Schedule).await.unwrap_err().retry_after, Some(Duration::from_secs(600)));
     assert_eq!(index(&hub, "white").await, "");
     vendor.put("a.json", "busy".to_owned());
     assert!(problem(&hub, source(&vendor.server)).await.contains("status 503"));
@@ -170,7 +170,7 @@ async fn many_unavailable_files_in_a_row_stop_no_other_and_cause_no_early_run() 
     }
     vendor.offer("last", &advisory("last", "WHITE"));
     let mut fetcher = CsafFetcher::new(&hub.context, source(&vendor.server));
-    assert_eq!(fetcher.step(StepTrigger::Schedule).await, Ok(StepProgress::Idle));
+    assert_eq!(fetcher.run_sync_step(StepTrigger::Schedule).await, Ok(StepProgress::Idle));
     assert_eq!((fetcher.handle.status().backlog, index(&hub, "white").await), (40, "last ".to_owned()));
 
     vendor.offer("dead19", &advisory("dead19", "WHITE"));
@@ -246,7 +246,7 @@ async fn a_closed_provider_is_fetched_with_a_client_certificate() {
     let vendor = Vendor::on(TestServer::start_closed);
     vendor.offer("a", &advisory("a", "WHITE"));
     let anonymous = SourceConfig { certificate: None, key: None, ..source(&vendor.server) };
-    assert!(CsafFetcher::new(&hub.context, anonymous).fetch().await.is_err());
+    assert!(CsafFetcher::new(&hub.context, anonymous).fetch_and_publish_advisories().await.is_err());
     assert_eq!(counts(&hub, source(&vendor.server)).await, (1, 0, 0));
 }
 
@@ -259,8 +259,8 @@ async fn a_stopped_provider_is_reported_and_nothing_is_lost() {
     let sources = vec![SourceConfig { every: 1, ..source(&vendor.server) }];
     let gateway = Arc::new(CsafGateway::new(&hub.context, ProviderConfig::default(), sources));
     let stop = CancellationToken::new();
-    let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
-    let health = || gateway.targets().remove(0);
+    let running = cresset_tasks::spawn(gateway.clone().run_background_work(stop.clone()));
+    let health = || gateway.connector_statuses().remove(0);
     let outage = async {
         while health().error.is_none() {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -35,12 +35,12 @@ pub(super) struct SourceDecisions {
 }
 
 impl GrowthDecisions {
-    pub(super) fn for_source(&self, hub: &HubId) -> SourceDecisions {
+    pub(super) fn resolve_source_decisions(&self, hub: &HubId) -> SourceDecisions {
         let source = self.sources.get(&hub.to_string()).cloned().unwrap_or_default();
         SourceDecisions { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
     }
 
-    pub(super) fn source_mut(&mut self, hub: &HubId) -> &mut SourceDecisions {
+    pub(super) fn get_or_insert_source(&mut self, hub: &HubId) -> &mut SourceDecisions {
         self.sources.entry(hub.to_string()).or_default()
     }
 }

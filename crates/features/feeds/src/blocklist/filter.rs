@@ -3,7 +3,7 @@
 use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
 use cresset_protocol::object::marking::Tlp;
 
-use super::schemeless::without_scheme;
+use super::schemeless::strip_scheme_and_credentials;
 use super::table::{BlockValueRow, BlockValueTable};
 
 /// A value's text as the list writes it, and its kind. Rows with the same key are reports of the same value.
@@ -44,7 +44,7 @@ impl BlockListFilter {
     }
 
     pub(super) fn entry_text<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> &'a str {
-        if self.strips_scheme(row) { without_scheme(table.text(row)) } else { table.text(row) }
+        if self.strips_scheme(row) { strip_scheme_and_credentials(table.text(row)) } else { table.text(row) }
     }
 
     pub(super) fn value_key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::object::BlockListObject;
-use super::schemeless::without_scheme;
+use super::schemeless::strip_scheme_and_credentials;
 
 #[derive(Default)]
 pub(super) struct ValueIndex {
@@ -39,6 +39,6 @@ impl ValueIndex {
     }
 
     fn hash_without_scheme(&self, text: &str) -> u32 {
-        self.hasher.hash_one(without_scheme(text)) as u32
+        self.hasher.hash_one(strip_scheme_and_credentials(text)) as u32
     }
 }

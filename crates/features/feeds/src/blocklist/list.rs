@@ -94,7 +94,7 @@ impl MergedBlockList {
         let mut candidates = Vec::new();
         for reports in sorted.chunk_by(|a, b| a.compare_values(b, &parts, filter).is_eq()) {
             // Only for speed: bring the next rows into the processor's cache.
-            builder.prefetch_rows(&sorted, reports.len());
+            builder.advance_and_prefetch_rows(&sorted, reports.len());
             candidates.clear();
             candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
 
@@ -107,13 +107,13 @@ impl MergedBlockList {
     }
 
     /// Stores the entries in the order of their rank, and adds them to `digest`.
-    fn set_ranked_entries(&mut self, mut ranked: Vec<(Rank, TableRowRef)>, digest: &mut BlockListHasher) {
+    fn sort_store_and_hash_entries(&mut self, mut ranked: Vec<(Rank, TableRowRef)>, digest: &mut BlockListHasher) {
         // The sort is stable, so ties stay in alphabetical order.
         ranked.sort_by_key(|(rank, _)| *rank);
         (self.ranks, self.entries) = ranked.into_iter().unzip();
 
         for (table, row) in self.rows(&self.entries) {
-            digest.add(table, row, &self.filter);
+            digest.hash_entry(table, row, &self.filter);
         }
     }
 
@@ -193,7 +193,7 @@ impl BlockListBuilder {
     }
 
     /// Advances by `count` rows of `sorted`, and prefetches more once the prefetched rows are used up.
-    fn prefetch_rows(&mut self, sorted: &[PrefixedRow], count: usize) {
+    fn advance_and_prefetch_rows(&mut self, sorted: &[PrefixedRow], count: usize) {
         if self.rows_done >= self.rows_prefetched {
             let upcoming = sorted.get(self.rows_done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
             self.list.prefetch(upcoming.map(|row| &row.position));
@@ -204,7 +204,7 @@ impl BlockListBuilder {
 
     /// Counts the verdict on one value, and adds its entries.
     fn add_verdict_and_entries(&mut self, verdict: &Verdict, entries: &[Candidate<'_, TableRowRef>]) {
-        self.list.counts.add(verdict.outcome);
+        self.list.counts.increment(verdict.outcome);
         self.list.valid.end = self.list.valid.end.min(verdict.until);
 
         for entry in entries {
@@ -212,7 +212,7 @@ impl BlockListBuilder {
                 self.ranked.push((verdict.rank, entry.source));
             } else {
                 self.list.entries.push(entry.source);
-                self.digest.add(&entry.part.table, entry.row, &self.list.filter);
+                self.digest.hash_entry(&entry.part.table, entry.row, &self.list.filter);
             }
         }
     }
@@ -221,7 +221,7 @@ impl BlockListBuilder {
     fn finish(self, now: u64) -> MergedBlockList {
         let Self { mut list, mut digest, ranked, .. } = self;
         if list.filter.is_ranked {
-            list.set_ranked_entries(ranked, &mut digest);
+            list.sort_store_and_hash_entries(ranked, &mut digest);
             list.valid.end = list.valid.end.min(now + RANKED_AGE_MAX_S);
         }
 
@@ -238,7 +238,7 @@ struct BlockListHasher {
 }
 
 impl BlockListHasher {
-    fn add(&mut self, table: &BlockValueTable, row: &BlockValueRow, filter: &BlockListFilter) {
+    fn hash_entry(&mut self, table: &BlockValueTable, row: &BlockValueRow, filter: &BlockListFilter) {
         let syntax = filter.syntax;
         let pattern = if syntax == BlockListSyntax::Suricata { table.pattern(row) } else { "" };
         // 0xFF is a safe separator, because it never occurs in UTF-8.

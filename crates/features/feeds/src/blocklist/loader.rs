@@ -42,7 +42,7 @@ pub(super) struct ViewRefreshInputs<'a> {
 }
 
 impl ViewRefreshInputs<'_> {
-    pub(super) fn check_cancelled(&self) -> Result<(), ServiceError> {
+    pub(super) fn fail_if_cancelled(&self) -> Result<(), ServiceError> {
         if self.reader.is_cancelled() {
             return Err(ServiceError::retryable_error("the request for a block list was cancelled"));
         }
@@ -63,7 +63,7 @@ impl ViewRefreshInputs<'_> {
         };
 
         let object = BlockListObject {
-            benign: table.benign_rows(&self.guard),
+            benign: table.get_or_compute_benign_rows(&self.guard),
             table,
             origin: handle.origin,
             stored: handle.stored.0,
@@ -117,13 +117,13 @@ impl ViewRefreshInputs<'_> {
     ) -> Result<(), StoreError> {
         let mut by_source = BTreeMap::<HubId, Vec<&mut BlockListObject>>::new();
         for part in parts.values_mut() {
-            part.benign = part.table.benign_rows(&self.guard);
+            part.benign = part.table.get_or_compute_benign_rows(&self.guard);
             by_source.entry(part.origin).or_default().push(part);
         }
 
         for (hub, parts) in by_source {
-            let source = self.decisions.for_source(&hub);
-            growth::apply_growth_limit(parts, &source, |part| self.load_last_accepted_version(part, &source))?;
+            let source = self.decisions.resolve_source_decisions(&hub);
+            growth::apply_growth_limit(parts, &source, |part| self.refresh_accepted_baseline(part, &source))?;
         }
         Ok(())
     }
@@ -131,7 +131,7 @@ impl ViewRefreshInputs<'_> {
     /// Sets `part.base` to the object's last version that was accepted for the block lists. A hub may add only so
     /// many new values a day, and this baseline says which are new: an event that grows from 100 to 105 addresses
     /// adds five. `source` holds the operator's decisions on the publishing hub.
-    fn load_last_accepted_version(
+    fn refresh_accepted_baseline(
         &self,
         part: &mut BlockListObject,
         source: &SourceDecisions,
@@ -171,7 +171,7 @@ impl ViewRefreshInputs<'_> {
         source: &SourceDecisions,
     ) -> Result<(u64, u64), StoreError> {
         for version in versions {
-            if version.stored.0 > source.accepted_until && self.reader.decide_uncached(version)?.is_some() {
+            if version.stored.0 > source.accepted_until && self.reader.decide_grant_uncached(version)?.is_some() {
                 return Ok((version.stored.0, version.object.index.0));
             }
         }
@@ -207,7 +207,7 @@ impl ViewRefreshInputs<'_> {
     /// How many distinct values of a feed's accepted edition the current one has dropped. Benign ones never counted, so they make no
     /// room either.
     fn count_replaceable_values(&self, accepted: &Extracted<ExtractedValue>, current: &BlockValueTable) -> usize {
-        if !accepted.grant.is_edition() {
+        if !accepted.grant.is_feed_edition() {
             return 0;
         }
         let dropped = accepted.rows.iter().filter(|value| current.find_row_index(&value.text).is_none());

@@ -35,12 +35,12 @@ const PAP_SAMPLE: usize = 100;
 
 impl BlockLists {
     /// Returns the current status of all sources.
-    pub fn status(&self) -> Result<BlockListStatus, ServiceError> {
+    pub fn refresh_and_report_status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
         let sources = self
-            .with_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, true))?
+            .with_refreshed_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, true))?
             .unwrap_or_default();
-        let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.pap_withholds_newest()?;
+        let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.are_newest_withheld_by_pap()?;
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
     }
 
@@ -50,24 +50,24 @@ impl BlockLists {
     }
 
     /// Returns whether the growth limit keeps an object's `value` (in canonical form) out of the hub's own block lists.
-    pub fn listing_status(&self, object: &ObjectUuid, value: &str) -> Result<ListingStatus, ServiceError> {
+    pub fn look_up_listing_status(&self, object: &ObjectUuid, value: &str) -> Result<ListingStatus, ServiceError> {
         let request = Arc::new(());
         let find = |view: &BlockListView| {
             let part = view.parts.get(object)?;
             Some(part.row_status(part.table.find_row_index(value)?))
         };
-        Ok(self.with_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(ListingStatus::Listed))
+        Ok(self.with_refreshed_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(ListingStatus::Listed))
     }
 
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.
-    pub fn pap_withholds_newest(&self) -> Result<bool, ServiceError> {
+    pub fn are_newest_withheld_by_pap(&self) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let guard = self.context.publisher.benign().current_guard();
-        let reader = self.own_reader(Arc::downgrade(&request));
+        let guard = self.context.publisher.benign().get_or_rebuild_guard();
+        let reader = self.create_internal_reader(Arc::downgrade(&request));
         let probe = PapExclusionCheck { guard: &guard, filter: None };
 
         let mut is_withheld = false;
-        for listed in reader.without_pap().list_newest(PAP_SAMPLE)? {
+        for listed in reader.ignoring_pap().list_newest(PAP_SAMPLE)? {
             if probe.has_matching_values(&reader, &listed.handle)? {
                 return Ok(false);
             }
@@ -84,17 +84,17 @@ impl BlockLists {
         let hub = membership.roster.find(source).map_err(ServiceError::usage_error)?;
 
         // Look at what is waiting before the decision changes it.
-        let summary = self.with_own_view(Arc::downgrade(&request), |view| summarise_hub(view, &hub.id))?;
+        let summary = self.with_refreshed_own_view(Arc::downgrade(&request), |view| summarise_hub(view, &hub.id))?;
         let (before, waiting) = summary.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
             let error = ServiceError::usage_error(format!("no values of {} are waiting", hub.domain));
             return Err(error.with_hint("to keep a listed value out, run `cresset benign add`"));
         }
 
-        self.decisions.update(|decisions| record_action(decisions, &hub.id, action, &waiting, now))?;
+        self.decisions.update(|decisions| apply_growth_action(decisions, &hub.id, action, &waiting, now))?;
 
         // Update the list of waiting sources now, without waiting for the next background check.
-        self.with_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, false))?;
+        self.with_refreshed_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, false))?;
 
         Ok((hub.domain.clone(), count_decided_values(action, &before)))
     }
@@ -166,7 +166,7 @@ impl BlockLists {
         self.cache.free_evicted();
         let cutoff = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
 
-        let due = self.with_own_view(request, |view| {
+        let due = self.with_refreshed_own_view(request, |view| {
             self.summarise_sources_and_update_waiting(view, false);
             find_sources_to_accept(view, &decisions, cutoff)
         })?;
@@ -175,11 +175,11 @@ impl BlockLists {
             return Ok(());
         }
 
-        self.decisions.update(|decisions| due.iter().for_each(|hub| decisions.source_mut(hub).accept_until(cutoff)))
+        self.decisions.update(|decisions| due.iter().for_each(|hub| decisions.get_or_insert_source(hub).accept_until(cutoff)))
     }
 
     /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
-    fn with_own_view<T>(
+    fn with_refreshed_own_view<T>(
         &self,
         request: Weak<()>,
         read: impl FnOnce(&BlockListView) -> T,
@@ -188,11 +188,11 @@ impl BlockLists {
             return Ok(None);
         }
         let mut view = self.own_view.lock();
-        view.refresh(&self.load_refresh_inputs(&self.own_reader(request))?)?;
+        view.refresh(&self.load_refresh_inputs(&self.create_internal_reader(request))?)?;
         Ok(Some(read(&view)))
     }
 
-    pub(super) fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
+    pub(super) fn create_internal_reader(&self, request: Weak<()>) -> Reader<'_> {
         let principal = internal_principal("block lists", Client::ORGANISATION);
         let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
         self.context.access.reader(principal, output, request)
@@ -207,7 +207,7 @@ impl BlockLists {
             let mut status = summarise_source(&parts);
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
             if all_limits || status.waiting > 0 {
-                status.limit = growth::compute_daily_limit(parts.into_iter(), &view.decisions.for_source(&hub));
+                status.limit = growth::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
             }
             sources.push(status);
         }
@@ -251,7 +251,7 @@ fn count_decided_values(action: GrowthAction, before: &SourceStatus) -> usize {
 fn find_sources_to_accept(view: &BlockListView, decisions: &GrowthDecisions, cutoff: u64) -> Vec<HubId> {
     let mut due = Vec::new();
     for (hub, parts) in group_by_source(view) {
-        let accepted_until = decisions.for_source(&hub).accepted_until;
+        let accepted_until = decisions.resolve_source_decisions(&hub).accepted_until;
         let is_waiting = parts.iter().any(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
         if !is_waiting && accepted_until < cutoff && parts.iter().any(|part| accepted_until < part.stored) {
             due.push(hub);
@@ -269,15 +269,15 @@ fn list_waiting_versions(parts: &[&BlockListObject]) -> Vec<(ObjectUuid, u64)> {
 /// Records an operator's decision on a `hub` whose objects were kept off the block lists because it added too many
 /// values at once. `waiting` has the UUID and storage time of each such object. Acceptance is recorded as a time:
 /// whatever was stored until then is accepted, unless it is listed as rejected.
-fn record_action(
+fn apply_growth_action(
     decisions: &mut GrowthDecisions,
     hub: &HubId,
     action: GrowthAction,
     waiting: &[(ObjectUuid, u64)],
     now: u64,
 ) {
-    let accepted_until = decisions.for_source(hub).accepted_until;
-    let source = decisions.source_mut(hub);
+    let accepted_until = decisions.resolve_source_decisions(hub).accepted_until;
+    let source = decisions.get_or_insert_source(hub);
 
     match action {
         // Accept what is waiting. Earlier rejections stay.

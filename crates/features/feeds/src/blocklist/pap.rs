@@ -55,7 +55,7 @@ impl PapExclusionCheck<'_> {
 
             // There is no usable earlier result. Search only the newest objects, as the answer is just a hint.
             _ => {
-                let newest = reader.without_pap().list_newest(SEARCHED_MAX)?;
+                let newest = reader.ignoring_pap().list_newest(SEARCHED_MAX)?;
                 self.find_first_withheld(reader, since, newest.into_iter().map(|object| Ok(object.handle)))?
             }
         };
@@ -80,7 +80,7 @@ impl PapExclusionCheck<'_> {
 
     /// Whether the object has matching values that the reader may read, but PAP excludes all of them.
     pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        let lenient = reader.without_pap();
+        let lenient = reader.ignoring_pap();
         let Some(readable) = lenient.resolve_visibility(handle)?.grant() else { return Ok(false) };
         if reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.digest() == readable.digest()) {
             return Ok(false);

@@ -40,7 +40,7 @@ impl BlockLists {
     }
 
     fn prune_feed(&self, feed: &ObjectUuid, origin: &HubId) -> Result<(), ServiceError> {
-        let source = self.decisions.read()?.for_source(origin);
+        let source = self.decisions.read()?.resolve_source_decisions(origin);
         self.context.withdrawals.prune_editions(feed, |stored| {
             let accepted =
                 stored.iter().rposition(|time| time.0 <= source.accepted_until && !source.is_rejected(feed, time.0));

@@ -26,7 +26,7 @@ pub(super) struct ValueTableRegistry {
 
 impl ValueTableRegistry {
     /// Checks policy, and returns the table of what the reader sees.
-    pub(super) fn get(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
+    pub(super) fn get_or_load_visible_table(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
         let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(None) };
         let digest = grant.digest();
         let find_loaded = || find_table_for_grant(self.tables.lock().get(&handle.object)?, digest);
@@ -41,7 +41,7 @@ impl ValueTableRegistry {
         }
     }
 
-    /// Like [`Self::get`] for each handle, but reads the extracts of new, small objects in one batch.
+    /// Like [`Self::get_or_load_visible_table`] for each handle, but reads the extracts of new, small objects in one batch.
     pub(super) fn for_each_table(
         &self,
         reader: &Reader<'_>,
@@ -57,7 +57,7 @@ impl ValueTableRegistry {
             visit(handle, self.build_and_intern_table(reader, handle, extracted?)?)?;
         }
         for handle in others.iter().take_while(|_| !reader.is_cancelled()) {
-            visit(handle, self.get(reader, handle)?)?;
+            visit(handle, self.get_or_load_visible_table(reader, handle)?)?;
         }
         Ok(())
     }
@@ -71,7 +71,7 @@ impl ValueTableRegistry {
         extracted: Option<Extracted<ExtractedValue>>,
     ) -> Result<VisibleTable, StoreError> {
         let Some(extracted) = extracted else { return Ok(None) };
-        let table = Arc::new(BlockValueTable::new(handle, extracted, reader.reported_at(handle)?));
+        let table = Arc::new(BlockValueTable::new(handle, extracted, reader.load_report_time(handle)?));
 
         let mut tables = self.tables.lock();
         prune_if_full(&mut tables);

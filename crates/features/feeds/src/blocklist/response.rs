@@ -105,7 +105,7 @@ impl BlockListResponse<'_> {
 
 /// Computes the ETag of a list with its comments. It is weak, because it ignores the serial number of an RPZ zone.
 fn compute_etag(list: &ServedBlockList, comments: &str) -> String {
-    let digest = NATIVE.digest(&[list.digest().as_slice(), comments.as_bytes()]);
+    let digest = NATIVE.digest(&[list.compute_digest().as_slice(), comments.as_bytes()]);
     format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
 }
 

@@ -8,7 +8,7 @@ const WILDCARDS: [char; 2] = ['*', '^'];
 const SEPARATORS: [char; 7] = ['.', '/', '?', '&', '=', ';', '+'];
 
 /// Removes the scheme and any user name and password from a canonical URL.
-pub(super) fn without_scheme(url: &str) -> &str {
+pub(super) fn strip_scheme_and_credentials(url: &str) -> &str {
     let Some((_, rest)) = url.split_once("://") else { return url };
     let authority = rest.split(['/', '?']).next().unwrap_or(rest);
     authority.rfind('@').and_then(|at| rest.get(at + 1..)).unwrap_or(rest)

@@ -74,8 +74,8 @@ impl ServedBlockList {
             let after = Verdict::decide_and_retain_entries(&mut reports.own, filter, guard, grouper, now);
 
             // Keep the statistics of listed and excluded values in step.
-            counts.remove(before.outcome);
-            counts.add(after.outcome);
+            counts.decrement(before.outcome);
+            counts.increment(after.outcome);
 
             let entries = render_entries(&reports.own, filter);
             if before.rank != after.rank || entries != render_entries(&reports.shared, filter) {
@@ -104,7 +104,7 @@ impl ServedBlockList {
     }
 
     /// A digest that changes with the entries and the label.
-    pub(super) fn digest(&self) -> [u8; 32] {
+    pub(super) fn compute_digest(&self) -> [u8; 32] {
         // Hash the software version too, because another release may format the same entries differently.
         let mut layout =
             format!("{} {:?} {} {}", env!("CARGO_PKG_VERSION"), self.syntax(), self.counts.strictest_label(), self.len);
@@ -164,7 +164,7 @@ fn collect_disputed_values<'a>(
     for (object, rows) in disputes {
         for row_index in rows.keys() {
             let Some(disputed) = find_candidate(view, object, *row_index) else { continue };
-            let Some(key) = relevant_key(&disputed, filter) else { continue };
+            let Some(key) = value_key_if_relevant(&disputed, filter) else { continue };
             values.entry(key).or_insert_with(|| collect_reports(view, disputes, &disputed, filter));
         }
     }
@@ -179,10 +179,10 @@ fn collect_reports<'a>(
     filter: &BlockListFilter,
 ) -> Reports<'a> {
     let mut reports = Reports::default();
-    for (object, row_index) in view.index().find_candidate_rows(value.part.table.text(value.row)) {
+    for (object, row_index) in view.get_or_build_index().find_candidate_rows(value.part.table.text(value.row)) {
         let Some(shared) = find_candidate(view, &object, row_index) else { continue };
         // The index compares only hashes, so it can return rows with other values.
-        if relevant_key(&shared, filter) != relevant_key(value, filter) {
+        if value_key_if_relevant(&shared, filter) != value_key_if_relevant(value, filter) {
             continue;
         }
 
@@ -200,7 +200,7 @@ fn find_candidate<'a>(view: &'a BlockListView, object: &ObjectUuid, row_index: u
 }
 
 /// Returns the key of a candidate's value, or `None` if the filter ignores such values.
-fn relevant_key<'a>(candidate: &Candidate<'a, usize>, filter: &BlockListFilter) -> Option<ValueKey<'a>> {
+fn value_key_if_relevant<'a>(candidate: &Candidate<'a, usize>, filter: &BlockListFilter) -> Option<ValueKey<'a>> {
     if !filter.is_relevant(candidate.row.form) {
         return None;
     }

@@ -52,7 +52,7 @@ impl BlockLists {
     /// Waits until the earlier requests with the same rights are served.
     pub(super) async fn wait_in_queue(&self, principal: Principal, output: OutputTarget) -> OwnedMutexGuard<()> {
         let rights =
-            ViewCacheKey::from_reader(&self.context.access.reader(principal, output, Weak::new()).for_equal_rights());
+            ViewCacheKey::from_reader(&self.context.access.reader(principal, output, Weak::new()).with_normalised_principal());
         let queue = self.cache.get_or_create_view(&rights).queue.clone();
         queue.lock_owned().await
     }
@@ -64,13 +64,13 @@ impl BlockLists {
     ) -> Result<ServedBlockList, HttpError> {
         let mut reader = reader.clone();
         loop {
-            let rights = ViewCacheKey::from_reader(&reader.for_equal_rights());
+            let rights = ViewCacheKey::from_reader(&reader.with_normalised_principal());
             let shared = self.cache.get_or_create_view(&rights);
             let mut view = shared.view.lock();
             // After waiting for the lock, the reader could revert the view to an older policy. A newer one may need another view.
             reader = reader.with_current_policy();
-            if ViewCacheKey::from_reader(&reader.for_equal_rights()) == rights {
-                return self.build_list_from_view(&mut view, &reader, filter);
+            if ViewCacheKey::from_reader(&reader.with_normalised_principal()) == rights {
+                return self.refresh_view_and_build_list(&mut view, &reader, filter);
             }
         }
     }
@@ -78,14 +78,14 @@ impl BlockLists {
     /// Builds the list of addresses, domains and other values that the reader's organisation should block.
     /// Firewalls poll often, so two things are cached: `view` holds the objects that the reader may use for
     /// blocking, and is brought up to date first; `self.cache` holds the lists that were merged from it.
-    fn build_list_from_view(
+    fn refresh_view_and_build_list(
         &self,
         view: &mut BlockListView,
         reader: &Reader<'_>,
         filter: &BlockListFilter,
     ) -> Result<ServedBlockList, HttpError> {
         // All accounts with the same rights share the view, so it must not depend on this account.
-        let shared_reader = reader.for_equal_rights();
+        let shared_reader = reader.with_normalised_principal();
         let client = &shared_reader.principal().client;
         let inputs = self.load_refresh_inputs(&shared_reader)?;
         let guard = inputs.guard.clone();
@@ -132,9 +132,9 @@ impl BlockLists {
         reader: &Reader<'_>,
         filter: &BlockListFilter,
     ) -> Result<bool, ServiceError> {
-        let reader = reader.for_equal_rights();
+        let reader = reader.with_normalised_principal();
         let key = (ViewCacheKey::from_reader(&reader), filter.clone());
-        let guard = self.context.publisher.benign().current_guard();
+        let guard = self.context.publisher.benign().get_or_rebuild_guard();
         let check = PapExclusionCheck { guard: &guard, filter: Some(filter) };
         let finding =
             check.search_withheld(&reader, filter.earliest_time(self.now()), self.cache.pap_findings.get(&key))?;
@@ -149,7 +149,7 @@ impl BlockLists {
         &'a self,
         reader: &'a Reader<'a>,
     ) -> Result<ViewRefreshInputs<'a>, ServiceError> {
-        let guard = self.context.publisher.benign().current_guard();
+        let guard = self.context.publisher.benign().get_or_rebuild_guard();
         let decisions = self.decisions.read()?;
         let false_positives = self.context.sightings.load_false_positives()?;
         Ok(ViewRefreshInputs {

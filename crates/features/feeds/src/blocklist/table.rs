@@ -87,7 +87,7 @@ impl BlockValueTable {
     }
 
     /// Checks the rows against the guard, once for all views.
-    pub(super) fn benign_rows(&self, guard: &Guard) -> Arc<BenignRows> {
+    pub(super) fn get_or_compute_benign_rows(&self, guard: &Guard) -> Arc<BenignRows> {
         let generation = guard.generation();
         let mut cached = self.benign.lock();
         if let Some(known) = cached.as_ref().filter(|known| known.generation == generation) {

@@ -251,11 +251,11 @@ async fn an_empty_list_says_why_and_reveals_nothing_hidden() {
     let commented = async || hub.get(&key, &format!("{TEXT}?comments=true")).await.text();
     let nothing = commented().await;
     assert!(nothing.starts_with("# The list is empty.\n# This account sees no detection indicator"), "{nothing}");
-    assert!(!feeds.block_lists.status().unwrap().withheld_by_pap);
+    assert!(!feeds.block_lists.refresh_and_report_status().unwrap().withheld_by_pap);
 
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "hidden.example", &["tlp:amber"])).await;
     assert_eq!(commented().await, nothing);
-    assert!(feeds.block_lists.status().unwrap().withheld_by_pap);
+    assert!(feeds.block_lists.refresh_and_report_status().unwrap().withheld_by_pap);
 
     hub.publish(MISP_MEDIA_TYPE, event(2, 1, "passive.example", &["tlp:green"])).await;
     let plain = hub.get(&key, TEXT).await;
@@ -281,7 +281,7 @@ async fn a_cancelled_pass_over_all_objects_continues_and_misses_no_change() {
     let request = Arc::new(());
     let refresh = |view: &mut super::view::BlockListView, request| {
         cresset_tasks::block_in_place(|| {
-            view.refresh(&lists.load_refresh_inputs(&lists.own_reader(request)).unwrap()).is_ok()
+            view.refresh(&lists.load_refresh_inputs(&lists.create_internal_reader(request)).unwrap()).is_ok()
         })
     };
     assert!(refresh(&mut view, Arc::downgrade(&request)));

@@ -37,11 +37,11 @@ pub(super) enum Outcome {
 pub(super) struct OutcomeCounts(BTreeMap<Outcome, usize>);
 
 impl OutcomeCounts {
-    pub(super) fn add(&mut self, outcome: Outcome) {
+    pub(super) fn increment(&mut self, outcome: Outcome) {
         *self.0.entry(outcome).or_default() += 1;
     }
 
-    pub(super) fn remove(&mut self, outcome: Outcome) {
+    pub(super) fn decrement(&mut self, outcome: Outcome) {
         self.0.entry(outcome).and_modify(|count| *count = count.saturating_sub(1));
     }
 
@@ -104,14 +104,14 @@ impl Verdict {
         grouper: &mut SourceGrouper,
         now: u64,
     ) -> Self {
-        let assessment = assess_released(candidates, filter, grouper, now);
-        if let Some(outcome) = find_static_exclusion(candidates, filter, guard) {
+        let assessment = assess_listed_reports(candidates, filter, grouper, now);
+        if let Some(outcome) = prune_candidates_and_find_exclusion(candidates, filter, guard) {
             candidates.clear();
             return Self { outcome, rank: Rank::default(), until: u64::MAX };
         }
 
         candidates
-            .retain(|candidate| candidate.listing_status == ListingStatus::Listed && candidate.report.is_valid(now));
+            .retain(|candidate| candidate.listing_status == ListingStatus::Listed && candidate.report.is_valid_at(now));
         let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
         let verdict = Self::from_assessment(&assessment, strictest_label, filter, now);
         match verdict.outcome {
@@ -144,7 +144,7 @@ impl Verdict {
 }
 
 /// Assesses a value from the reports that the growth limit does not hold back.
-fn assess_released<S>(
+fn assess_listed_reports<S>(
     candidates: &[Candidate<'_, S>],
     filter: &BlockListFilter,
     grouper: &mut SourceGrouper,
@@ -166,7 +166,7 @@ fn assess_released<S>(
 /// Returns the reason, if any, to keep a value such as an address off the block list regardless of the time.
 /// `candidates` are all reports of that value; those that the client did not ask for and the harmless ones are
 /// removed. `None` means that the value passes these checks, though its age or score may still exclude it.
-fn find_static_exclusion<S>(
+fn prune_candidates_and_find_exclusion<S>(
     candidates: &mut Vec<Candidate<'_, S>>,
     filter: &BlockListFilter,
     guard: &Guard,

@@ -68,7 +68,7 @@ impl BlockListView {
 
         let stale = self.stale.clone();
         let handles = stale.iter().filter_map(|uuid| inputs.reader.current_handle(uuid).transpose());
-        self.needs_recompute |= self.reload(inputs, handles, stale.clone())?;
+        self.needs_recompute |= self.reload_objects_and_drop_missing(inputs, handles, stale.clone())?;
         self.stale.clear();
 
         if self.needs_recompute {
@@ -137,7 +137,7 @@ impl BlockListView {
 
         let known = self.parts.range(first..).map(|(uuid, _)| *uuid);
         let known = known.take_while(|uuid| next.is_none_or(|next| *uuid < next)).collect();
-        self.reload(inputs, handles.into_iter().map(Ok), known)?;
+        self.reload_objects_and_drop_missing(inputs, handles.into_iter().map(Ok), known)?;
         Ok(next)
     }
 
@@ -148,14 +148,14 @@ impl BlockListView {
         }
     }
 
-    pub(super) fn index(&self) -> &ValueIndex {
+    pub(super) fn get_or_build_index(&self) -> &ValueIndex {
         self.index.get_or_init(|| ValueIndex::new(self.parts.values()))
     }
 
     /// Updates this view, the in-memory copy of the objects from which block lists are built. Loads the stored
     /// objects that `handles` refer to, and removes those in `outdated` that are not among them, such as withdrawn
     /// ones. Returns whether the view may have changed.
-    fn reload(
+    fn reload_objects_and_drop_missing(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
@@ -171,7 +171,7 @@ impl BlockListView {
             inputs.tables.for_each_table(inputs.reader, batch, |handle, table| {
                 // `table` has the object's values to block. If it is `None`, the object leaves the view.
                 outdated.remove(&handle.object.uuid);
-                is_changed |= self.replace_object(inputs, handle, table)?;
+                is_changed |= self.replace_or_remove_object(inputs, handle, table)?;
                 Ok(())
             })?;
         }
@@ -184,7 +184,7 @@ impl BlockListView {
     }
 
     /// Replaces one object. Returns whether it was or now is in the view.
-    fn replace_object(
+    fn replace_or_remove_object(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         handle: &ObjectHandle,
@@ -249,7 +249,7 @@ fn take_batch(
 ) -> Result<Option<Vec<ObjectHandle>>, ServiceError> {
     let batch = handles.take(BATCH).collect::<Result<Vec<_>, _>>()?;
     // A cancelled scan ends early, and must not be taken for a complete one.
-    inputs.check_cancelled()?;
+    inputs.fail_if_cancelled()?;
     Ok(if batch.is_empty() { None } else { Some(batch) })
 }
 

@@ -95,7 +95,7 @@ impl ListConnector {
             headers.insert(self.config.parse_key_header().map_err(Problem::new)?, key);
         }
 
-        let request = remote.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
+        let request = remote.build_request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
         let response = remote.send(request.headers(headers), LIST_BYTES_MAX).await?;
         match response.status {
             StatusCode::OK => Ok(Some(response)),

@@ -78,7 +78,7 @@ impl Bench {
     }
 
     fn stored_editions(&self, feed: &ObjectUuid) -> usize {
-        self.hub.hub.services.catalog.versions(feed).unwrap().iter().filter(|it| it.data_key.is_some()).count()
+        self.hub.hub.services.catalog.load_version_history(feed).unwrap().iter().filter(|it| it.data_key.is_some()).count()
     }
 }
 
@@ -186,7 +186,7 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
         let request = Request::get("/feeds/blocklist/text").header(AUTHORIZATION, &bench.key);
         let response = router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
         assert_eq!(to_bytes(response.into_body(), usize::MAX).await.unwrap(), list(blocked));
-        let versions = peer.catalog.versions(&uuid_of(&object)).unwrap();
+        let versions = peer.catalog.load_version_history(&uuid_of(&object)).unwrap();
         assert!(versions.iter().filter(|version| version.data_key.is_some()).count() < 8);
     }
 }
@@ -238,7 +238,7 @@ async fn the_connector_downloads_only_changes_and_fails_on_broken_ones() {
     let mut connector = ListConnector::new(&bench.hub.context, serde_json::from_value(config).unwrap());
     for (seconds, downloads) in [(0, 1_usize), (3_600, 1), (4 * EDITION_RENEWAL_S, 2)] {
         bench.hub.hub.pass(seconds);
-        connector.step(StepTrigger::Schedule).await.unwrap();
+        connector.run_sync_step(StepTrigger::Schedule).await.unwrap();
         assert_eq!(page.lock().2, downloads);
         assert_eq!(bench.blocked().await, values(0..10));
     }
@@ -251,11 +251,11 @@ async fn the_connector_downloads_only_changes_and_fails_on_broken_ones() {
         *page.lock() = (status, body, 0);
         // The second request must not pass as "not modified".
         for _ in 0..2 {
-            connector.step(StepTrigger::Schedule).await.unwrap_err();
+            connector.run_sync_step(StepTrigger::Schedule).await.unwrap_err();
         }
         assert_eq!(bench.blocked().await, values(0..10));
     }
     *page.lock() = (StatusCode::OK, list(1..12), 0);
-    connector.step(StepTrigger::Schedule).await.unwrap();
+    connector.run_sync_step(StepTrigger::Schedule).await.unwrap();
     assert_eq!(bench.blocked().await, values(1..12));
 }

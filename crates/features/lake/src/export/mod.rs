@@ -91,7 +91,7 @@ impl LakeExporter<'_> {
     pub(crate) fn export_changes(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         // The cache is put back only on success, so the update after a failure starts from the manifest.
         let cached = cache.0.take();
-        let OpenedLake { manifest, manifest_bytes, account } = self.open_lake()?;
+        let OpenedLake { manifest, manifest_bytes, account } = self.open_or_clear_lake()?;
 
         // The reader counts as cancelled once `request` is dropped, so keep that alive to the end.
         let request = Arc::new(());
@@ -108,7 +108,7 @@ impl LakeExporter<'_> {
         // The cached state is of use only if it is known which objects have changed.
         let mut state = match cached {
             Some((state, _)) if changed.is_some() => state,
-            _ => LakeState::load(self.target, &self.context.access, manifest)?,
+            _ => LakeState::load_or_reset(self.target, &self.context.access, manifest)?,
         };
         state.manifest_bytes = manifest_bytes;
         state.files_written = 0;
@@ -118,13 +118,13 @@ impl LakeExporter<'_> {
         let update = LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint };
         update.rescan_and_rewrite_parts(&mut state, changed, head)?;
 
-        let summary = state.summary();
+        let summary = state.summarise();
         cache.0 = Some((state, checkpoint));
         Ok(summary)
     }
 
     /// Reads the lake's manifest, and finds the account whose data it holds.
-    fn open_lake(&self) -> Result<OpenedLake, LakeError> {
+    fn open_or_clear_lake(&self) -> Result<OpenedLake, LakeError> {
         let versioning_check = match self.target.check_unversioned() {
             result @ (Ok(()) | Err(LakeError::Versioned)) => result,
             Err(error) => return Err(error),
@@ -150,7 +150,7 @@ impl LakeExporter<'_> {
             return Err(LakeError::Foreign("the lake of another hub"));
         }
 
-        let account = self.resolve_lake_account(manifest.account.clone())?;
+        let account = self.resolve_and_pin_account(manifest.account.clone())?;
         let account = match self.trigger {
             ExportTrigger::Command => Ok(require_lake_owner(account?, &manifest)?),
             ExportTrigger::Configuration(_) => account,
@@ -174,7 +174,7 @@ impl LakeExporter<'_> {
     }
 
     /// Resolves the account setting. `owner` is the account id in the manifest. A configured lake stays pinned to its account.
-    fn resolve_lake_account(&self, owner: Option<String>) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
+    fn resolve_and_pin_account(&self, owner: Option<String>) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
         let ExportTrigger::Configuration(lake) = self.trigger else {
@@ -197,8 +197,8 @@ impl LakeExporter<'_> {
 
     /// Removes all rows from the lake's tables.
     fn clear_tables(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
-        let mut state = LakeState::load(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
-        state.retain_files(self.target, |_| false)?;
+        let mut state = LakeState::load_or_reset(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
+        state.delete_part_files_except(self.target, |_| false)?;
         if stored.is_none() {
             return Ok(());
         }
@@ -228,7 +228,7 @@ impl LakeUpdateRun<'_> {
     ) -> Result<(), LakeError> {
         let target = self.exporter.target;
         // Keep the files of every known part, which deletes just the stray ones.
-        state.retain_files(target, |_| true)?;
+        state.delete_part_files_except(target, |_| true)?;
 
         // Work out what each part should now contain. Nothing is written yet.
         self.rescan_changed_parts(state, changed)?;
@@ -236,14 +236,14 @@ impl LakeUpdateRun<'_> {
 
         // Combine small parts. Their leftover files are deleted before writing, so that no row exists twice.
         state.parts = plan::merge_small_parts(std::mem::take(&mut state.parts), self.exporter.part_weight);
-        let result = state.retain_files(target, |_| true).and_then(|()| self.write_outdated_parts(state));
+        let result = state.delete_part_files_except(target, |_| true).and_then(|()| self.write_outdated_parts(state));
 
         if let Err(error) = &result
             && !matches!(error, LakeError::Interrupted | LakeError::Outdated)
         {
             // Writing has failed, perhaps on a full disk. Withdrawn data must still go, so delete the files that
             // may contain some (stale parts). Report only the first error.
-            let _ = state.retain_files(target, |part| !part.is_stale);
+            let _ = state.delete_part_files_except(target, |part| !part.is_stale);
         }
         result
     }
@@ -283,7 +283,7 @@ impl LakeUpdateRun<'_> {
 
     fn scan_part(&self, part: &mut LakePart, weight_max: u64) -> Result<(), LakeError> {
         let _permit = self.acquire_read_permit()?;
-        Ok(part.scan(&self.scanner, weight_max)?)
+        Ok(part.scan_and_update_fingerprints(&self.scanner, weight_max)?)
     }
 
     /// Rewrites the exported Parquet files that no longer match the hub's data, in an order that survives a crash.

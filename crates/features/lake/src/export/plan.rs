@@ -29,7 +29,7 @@ impl LakePart {
     }
 
     /// Scans the part's feed range, and shortens the range if `weight_max` is reached.
-    pub(super) fn scan(&mut self, scanner: &FeedScanner<'_>, weight_max: u64) -> Result<(), StoreError> {
+    pub(super) fn scan_and_update_fingerprints(&mut self, scanner: &FeedScanner<'_>, weight_max: u64) -> Result<(), StoreError> {
         let scanned = scanner.scan(self.after, self.until, weight_max)?;
         self.until = scanned.until;
         self.weight = scanned.weight;
@@ -37,7 +37,7 @@ impl LakePart {
         self.objects = 0;
         self.sightings = 0;
         let sightings = threads::map_in_parallel(&scanned.members, |it| {
-            scanner.load_sightings(it).map(|(_, fingerprint)| fingerprint)
+            scanner.load_sightings_with_fingerprint(it).map(|(_, fingerprint)| fingerprint)
         });
         for (member, sightings) in scanned.members.iter().zip(sightings) {
             self.objects = self.objects.wrapping_add(member.fingerprint);

@@ -74,7 +74,7 @@ impl ParquetRenderer<'_> {
         }
 
         // If only sightings are being rewritten, an object without any need not be decrypted.
-        let (sightings, sightings_fingerprint) = self.scanner.load_sightings(member)?;
+        let (sightings, sightings_fingerprint) = self.scanner.load_sightings_with_fingerprint(member)?;
         if self.scope == RenderScope::Sightings && sightings.is_empty() {
             return Ok(Fingerprints::default());
         }

@@ -86,7 +86,7 @@ impl FeedScanner<'_> {
     ) -> Result<ControlFlow<()>, StoreError> {
         // Load the objects in parallel, then take them in order. Holding `_prefetch` only speeds up the reads.
         let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
-        let _prefetch = self.context.access.prefetch(&uuids);
+        let _prefetch = self.context.access.prefetch_current_versions(&uuids);
         let results = threads::map_in_parallel(rows, |(_, stored)| self.load_current_object(stored));
 
         for ((cursor, stored), result) in rows.iter().zip(results) {
@@ -109,11 +109,11 @@ impl FeedScanner<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    pub(super) fn load_sightings(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
+    pub(super) fn load_sightings_with_fingerprint(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
         let sightings = self.context.sightings.list_visible(self.reader, &member.current.handle)?;
         let facts: Vec<_> =
             sightings.iter().map(|visible| (visible.reported.sighting.uuid, visible.is_attributable)).collect();
-        let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
+        let fingerprint = if facts.is_empty() { 0 } else { compute_fingerprint(&codec::encode(&facts)) };
         Ok((sightings, fingerprint))
     }
 
@@ -169,12 +169,12 @@ impl FeedScanner<'_> {
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
         };
         let facts: Vec<_> = earlier.iter().chain([current]).map(facts).collect();
-        fingerprint(&codec::encode(&facts))
+        compute_fingerprint(&codec::encode(&facts))
     }
 
     /// Returns the version if policy lets the account see it. Bypasses the decision cache, which a full scan would flood.
     fn authorise_version(&self, handle: ObjectHandle) -> Result<Option<LakeVersion>, StoreError> {
-        let grant = self.reader.decide_uncached(&handle)?;
+        let grant = self.reader.decide_grant_uncached(&handle)?;
         Ok(grant.map(|grant| LakeVersion { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
     }
 
@@ -206,6 +206,6 @@ pub(super) fn short_hash(uuid: &ObjectUuid) -> u32 {
     hasher.finish() as u32
 }
 
-fn fingerprint(facts: &[u8]) -> u64 {
+fn compute_fingerprint(facts: &[u8]) -> u64 {
     domain::NATIVE.digest(&[facts]).first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
 }

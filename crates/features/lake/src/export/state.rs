@@ -33,7 +33,7 @@ pub(super) struct LakeState {
 
 impl LakeState {
     /// Reconciles a manifest with the existing files. Drops parts that predate a restore of the hub or have another format.
-    pub(super) fn load(target: &dyn LakeTarget, access: &AccessService, manifest: Manifest) -> Result<Self, LakeError> {
+    pub(super) fn load_or_reset(target: &dyn LakeTarget, access: &AccessService, manifest: Manifest) -> Result<Self, LakeError> {
         let mut files = list_part_files(target)?;
 
         let parts = if manifest.format == FORMAT {
@@ -104,9 +104,9 @@ impl LakeState {
         Ok(())
     }
 
-    /// Deletes the files of parts that `keep` rejects. Works on a full target because it writes no manifest; [`Self::load`] detects
+    /// Deletes the files of parts that `keep` rejects. Works on a full target because it writes no manifest; [`Self::load_or_reset`] detects
     /// the missing files.
-    pub(super) fn retain_files(
+    pub(super) fn delete_part_files_except(
         &mut self,
         target: &dyn LakeTarget,
         keep: impl Fn(&LakePart) -> bool,
@@ -177,7 +177,7 @@ impl LakeState {
         Ok(())
     }
 
-    pub(super) fn summary(&self) -> LakeSummary {
+    pub(super) fn summarise(&self) -> LakeSummary {
         let rows = |table| {
             let counts = self.parts.iter().filter_map(|part| part.written.rows.get(&table));
             counts.copied().fold(0, u64::saturating_add)

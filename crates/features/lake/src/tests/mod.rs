@@ -123,7 +123,7 @@ fn update(job: &LakeJob) -> u64 {
 }
 
 fn try_update(job: &LakeJob) -> Result<(), LakeError> {
-    block_in_place(|| job.update(&CancellationToken::new()))
+    block_in_place(|| job.update_lake(&CancellationToken::new()))
 }
 
 /// Runs an update whose result is recorded in the lake's health status.

@@ -51,13 +51,13 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     assert_eq!(values(), ["green.example"]);
 
     let id = context.accounts.snapshot().all().next().unwrap().id;
-    context.accounts.change(&id, |account| account.disabled = Some(context.hub.now())).unwrap();
+    context.accounts.update_account(&id, |account| account.disabled = Some(context.hub.now())).unwrap();
     assert!(matches!(try_update(&job), Err(LakeError::Account(AccountPinError::Unknown(_)))));
     assert!(fixture.values().is_empty() && fixture.rows("objects").is_empty());
     // Another account of that name does not take the lake over.
     fixture.hub.account(AccountKind::Organisation, &[]);
     assert!(try_update(&job).is_err());
-    context.accounts.change(&id, |account| account.disabled = None).unwrap();
+    context.accounts.update_account(&id, |account| account.disabled = None).unwrap();
     assert_eq!(values(), ["green.example"]);
 
     // The same applies after the first account is removed: the new account must be configured by id.

@@ -18,7 +18,7 @@ const PLAIN_TEXT: &str = "text";
 /// Formats the results of a query: the verdict, then the result for each hub and each value.
 pub(super) fn format_query(query: &QueryView) -> String {
     let reason = if query.reason.is_empty() { String::new() } else { format!(": {}", escape_untrusted(&query.reason)) };
-    let verdict = hyphens_to_spaces(query.verdict.name());
+    let verdict = replace_hyphens_with_spaces(query.verdict.name());
     let count = pluralise_count(query.values.len(), "value");
     let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, format_utc_time(query.at));
 
@@ -38,7 +38,7 @@ fn format_queried_hubs(query: &QueryView) -> String {
     for holder in &query.hubs {
         hubs.add_row([
             short_hub_name(&holder.hub),
-            &hyphens_to_spaces(holder.state.name()),
+            &replace_hyphens_with_spaces(holder.state.name()),
             &format_remarks(holder, query.at),
         ]);
     }
@@ -81,7 +81,7 @@ fn format_values(query: &QueryView) -> String {
             continue;
         }
         let result = if value.hubs.is_empty() {
-            hyphens_to_spaces(value.verdict.name())
+            replace_hyphens_with_spaces(value.verdict.name())
         } else {
             format!("at {}", join_hub_names(&value.hubs))
         };
@@ -149,7 +149,7 @@ fn format_sent_queries(overview: &MatchingOverview) -> String {
     let mut queries = Table::new(4);
     for query in &overview.queries {
         let count = pluralise_count(query.values, "value");
-        let verdict = hyphens_to_spaces(query.verdict.name());
+        let verdict = replace_hyphens_with_spaces(query.verdict.name());
         queries.add_row([&query.id, &format_utc_time(query.at), &count, &verdict, &query.reason]);
     }
     queries.render_section("Your queries")
@@ -205,7 +205,7 @@ fn format_state(query: &ReceivedQuery) -> String {
     escape_untrusted(&out)
 }
 
-fn hyphens_to_spaces(name: &str) -> String {
+fn replace_hyphens_with_spaces(name: &str) -> String {
     name.replace('-', " ")
 }
 

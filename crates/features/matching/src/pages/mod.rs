@@ -59,7 +59,7 @@ pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
         .route("/matching", get(handle_overview).post(handle_submit_query))
         .route("/matching/{id}", get(handle_show_query).post(handle_reveal))
-        .route("/matching/{id}/decision", post(handle_decision))
+        .route("/matching/{id}/decision", post(approve_or_refuse_query))
         .with_state(matching)
 }
 
@@ -121,7 +121,7 @@ async fn handle_reveal(
     }
 }
 
-async fn handle_decision(
+async fn approve_or_refuse_query(
     State(matching): Service,
     viewer: Viewer,
     Path(id): Path<String>,
@@ -164,7 +164,7 @@ async fn render_query_page(
         }
     }
 
-    let page = viewer.new_page(MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
+    let page = viewer.new_page(MATCHING, format!("Query for {}", text::format_count_with_noun(query.values.len(), "value")));
     render_with_status(form.status(), &QueryPage { page, query, form, choices })
 }
 
@@ -173,7 +173,7 @@ fn show_error_in_form(form: &mut FormFields, error: ServiceError) -> Result<(), 
     if !matches!(error.kind, ErrorKind::Invalid | ErrorKind::Busy) {
         return Err(error.into());
     }
-    form.add_error("", text::sentence(error.problem().one_line()));
+    form.add_error("", text::capitalise_first_letter(error.problem().one_line()));
     Ok(())
 }
 

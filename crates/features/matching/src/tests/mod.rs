@@ -153,12 +153,12 @@ impl Hub {
 
     /// Processes messages as the background task would.
     fn work(&self) {
-        block_in_place(|| self.process_messages(&mut self.inbox.lock(), true)).unwrap();
+        block_in_place(|| self.purge_expired_and_process_inbox(&mut self.inbox.lock(), true)).unwrap();
     }
 
     /// Sends an arbitrary message, bypassing the service's checks.
     fn send_to(&self, other: &Self, id: ObjectUuid, body: MatchBody) {
-        block_in_place(|| self.release(self.plan_message(id, body, [other.hub.id()].into())?)).unwrap();
+        block_in_place(|| self.publish_planned_object(self.plan_message(id, body, [other.hub.id()].into())?)).unwrap();
     }
 
     fn listed(&self) -> MatchingOverview {

@@ -10,7 +10,7 @@ use crate::oprf::OprfKey;
 /// Advances the clock, runs offer maintenance and returns the offer's UUID.
 fn tended(net: &Net, seconds_later: u64) -> String {
     net.gateway.hub.pass(seconds_later);
-    block_in_place(|| net.at.rebuild_offer_if_needed(false)).unwrap().unwrap().id
+    block_in_place(|| net.at.refresh_or_destroy_offer(false)).unwrap().unwrap().id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,9 +71,9 @@ async fn beyond_the_limit_the_newest_values_are_taken() {
     let net = Net::holding(&["old.example"]).await;
     net.gateway.hub.pass(1);
     net.hold(&["new.example"]).await;
-    let reader = net.at.offer_reader(None).unwrap();
+    let reader = net.at.pin_account_and_create_reader(None).unwrap();
     let key = OprfKey::from_seed(&[1; 32]);
-    let sources = net.at.list_offer_sources(&reader, &mut net.at.offering.lock()).unwrap();
+    let sources = net.at.refresh_and_list_offer_sources(&reader, &mut net.at.offering.lock()).unwrap();
     let tagged = net.at.compute_offer_tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
     assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::compute_tag(&key, "domain:example.new")], true));
 }
@@ -131,6 +131,6 @@ async fn a_message_about_a_matchable_object_is_no_source() {
     let text = "Seen it?".to_owned();
     let form = MessageForm { kind, about, text, ..MessageForm::default() };
     net.at.alerts.send_message(&AlertAuthor::operator(), form).await.unwrap();
-    let sources = net.at.list_offer_sources(&net.at.offer_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
+    let sources = net.at.refresh_and_list_offer_sources(&net.at.pin_account_and_create_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
     assert_eq!(Vec::from_iter(sources.iter().map(|source| source.handle.object.uuid)), [id]);
 }

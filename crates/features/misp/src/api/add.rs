@@ -60,7 +60,7 @@ async fn parse_and_claim_new_event(api: &Arc<ApiState>, writer: &Caller, body: V
         let event = parse_new_event(reader, body, spare_uuid, now)?;
         claim_new_event(&state, reader, event)
     };
-    api.read_as_caller(writer, work).await
+    api.run_as_caller(writer, work).await
 }
 
 /// Parses the JSON of a MISP event that a client wants to add, and settles which organisation counts as its

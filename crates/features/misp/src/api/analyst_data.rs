@@ -18,7 +18,7 @@ use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, spawn_and_delay_not_found, success_response};
+use super::saving::{prepare_and_save, spawn_and_delay_not_found, build_success_response};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::ids::parse_json_uuid;
@@ -94,7 +94,7 @@ pub(super) async fn list_published_items(
     let kind = parse_kind(&params.subject)?;
     let uuids = params.fields.get("uuid").map(params::as_value_list);
     let uuids = uuids.map(|all| all.iter().filter_map(|uuid| parse_json_uuid(Some(uuid))).collect::<HashSet<_>>());
-    api.read_as_caller(&caller, move |reader| collect_published_items(reader, kind, uuids.as_ref())).await.map(Json)
+    api.run_as_caller(&caller, move |reader| collect_published_items(reader, kind, uuids.as_ref())).await.map(Json)
 }
 
 /// Collects the published items of one kind: all, or those in `uuids`. Fails if they do not fit into a response.
@@ -151,7 +151,7 @@ pub(super) async fn select_items_to_push(State(api): Api, upload: Upload) -> Res
         Ok(offered)
     };
 
-    api.read_as_caller(&upload.writer, work).await.map(Json)
+    api.run_as_caller(&upload.writer, work).await.map(Json)
 }
 
 /// Removes a known item from an offer, unless the offer is newer and from the organisation that submitted the item.
@@ -194,7 +194,7 @@ fn parse_offer(body: &[u8]) -> Result<AnalystDataVersions> {
 )]
 pub(super) async fn import_pushed_item(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let body: Fields = params::parse(&upload.body)?;
+        let body: Fields = params::parse_json_within_limit(&upload.body)?;
         let wrapped =
             ElementKind::ANALYST_DATA.into_iter().find_map(|kind| Some((kind, body.get(kind.key())?.as_object()?)));
         let (kind, fields) =
@@ -203,7 +203,7 @@ pub(super) async fn import_pushed_item(State(api): Api, OriginalUri(uri): Origin
         let subject = parse_json_uuid(fields.get("object_uuid")).ok_or_else(no_subject_error)?;
 
         save_with_replies(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
-        Ok(success_response(uri.path(), "Analyst Data imported."))
+        Ok(build_success_response(uri.path(), "Analyst Data imported."))
     };
     spawn_and_delay_not_found(work).await
 }
@@ -251,7 +251,7 @@ pub(super) async fn add_item(
 pub(super) async fn edit_item(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
-        let known = api.read_as_caller(&upload.writer, move |reader| find_annotation(reader, name)).await?;
+        let known = api.run_as_caller(&upload.writer, move |reader| find_annotation(reader, name)).await?;
         let mut given = upload.parse_fields(known.own.kind)?;
         given.insert("uuid".into(), known.own.uuid.hyphenated().into());
         let subject_type = parse_subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
@@ -280,7 +280,7 @@ pub(super) async fn delete_item(State(api): Api, OriginalUri(uri): OriginalUri, 
             Ok((annotating.build_pending_version(false)?, known.own.kind))
         };
         let kind = prepare_and_save(&api, &upload.writer, remove).await?;
-        Ok(success_response(uri.path(), &format!("{} deleted.", kind.key())))
+        Ok(build_success_response(uri.path(), &format!("{} deleted.", kind.key())))
     };
     spawn_and_delay_not_found(work).await
 }

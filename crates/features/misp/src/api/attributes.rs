@@ -122,7 +122,7 @@ pub(super) async fn import_or_preview_free_text(State(api): Api, upload: Upload)
     // the warning lists of likely false positives.
     let publisher = api.publisher.clone();
     let new_attributes = move |_: &EventReader<'_>, event: &ServedEvent| {
-        let attributes = build_new_attributes(event, &params, &publisher.benign().current_guard())?;
+        let attributes = build_new_attributes(event, &params, &publisher.benign().get_or_rebuild_guard())?;
         if attributes.is_empty() {
             return Ok(None);
         }

@@ -18,7 +18,7 @@ use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, spawn_and_delay_not_found, success_response};
+use super::saving::{prepare_and_save, spawn_and_delay_not_found, build_success_response};
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::account_organisation;
@@ -59,7 +59,7 @@ pub(super) async fn import_pushed_clusters(
         }
 
         let ignored = total - imported;
-        Ok(success_response(
+        Ok(build_success_response(
             uri.path(),
             &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed."),
         ))
@@ -69,7 +69,7 @@ pub(super) async fn import_pushed_clusters(
 
 /// Parses the clusters of a push. One invalid cluster fails all of them.
 fn parse_pushed_clusters(upload: &Upload) -> Result<Vec<CustomCluster>> {
-    let pushed = params::parse::<Vec<Value>>(&upload.body)?;
+    let pushed = params::parse_json_within_limit::<Vec<Value>>(&upload.body)?;
     let organisation = account_organisation(&upload.writer);
     let clusters: Result<Vec<_>, _> =
         pushed.iter().map(|cluster| CustomCluster::pushed(cluster, &organisation, upload.is_server)).collect();
@@ -97,7 +97,7 @@ async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &C
 
 /// Puts a cluster into the organisation's events that have its tag already.
 async fn attach_cluster_to_tagged_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
-    let tagged = api.read_as_caller(writer, move |reader| find_tagged_events(reader, &tag)).await?;
+    let tagged = api.run_as_caller(writer, move |reader| find_tagged_events(reader, &tag)).await?;
     for event in tagged {
         let amend = move |reader: &EventReader<'_>| {
             Ok((

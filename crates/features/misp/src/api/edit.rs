@@ -45,7 +45,7 @@ pub(super) async fn edit_event(State(api): Api, mut upload: Upload) -> Result<Re
         let merge = move |reader: &EventReader<'_>| {
             begin_edit_in_portions(reader, name)?.merge(reader.events, change, is_push, Revision::default())
         };
-        let pending = api.read_as_caller(&upload.writer, merge).await?;
+        let pending = api.run_as_caller(&upload.writer, merge).await?;
         let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
         respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
     };
@@ -83,9 +83,9 @@ pub(super) async fn publish_or_submit_event(
     let work = async move {
         let name = upload.parse_subject()?;
         let (event, pending) =
-            api.read_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
+            api.run_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
         let Some(pending) = pending else {
-            return Ok(success_response(
+            return Ok(build_success_response_with_id(
                 uri.path(),
                 api.events.ids.get_or_assign_id(&event),
                 "Event published already",
@@ -109,7 +109,7 @@ fn build_publish_response(api: &ApiState, path: &str, saved: SavedEvent) -> Json
         _ => warning.unwrap_or("Event published without alerts"),
     };
 
-    let Json(mut response) = success_response(path, api.events.ids.get_or_assign_id(&event), message);
+    let Json(mut response) = build_success_response_with_id(path, api.events.ids.get_or_assign_id(&event), message);
     if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
         fields.insert("Release".to_owned(), release);
     }
@@ -155,7 +155,7 @@ pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalU
             let is_live = reader.contributions().is_live(&edit.entry)?;
             Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
-        let (pending, is_live) = api.read_as_caller(&upload.writer, draft).await?;
+        let (pending, is_live) = api.run_as_caller(&upload.writer, draft).await?;
 
         // Save the draft first, because it cannot be based on a withdrawn version.
         let event = save_submit_or_publish(&api, &upload.writer, pending).await?.event;
@@ -165,7 +165,7 @@ pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalU
             withdraw_event(&api, &upload.writer, event, "unpublished by its organisation").await?;
             text = format!("{text} {WITHDRAWN}");
         }
-        Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &text))
+        Ok(build_success_response_with_id(uri.path(), api.events.ids.get_or_assign_id(&event), &text))
     };
     spawn_and_delay_not_found(work).await
 }
@@ -183,7 +183,7 @@ pub(super) async fn delete_draft_or_withdraw(
 ) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
-        let (event, deletion) = api.read_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
+        let (event, deletion) = api.run_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
 
         let message = match deletion {
             DraftDeletion::WholeEvent => "Event deleted.".to_owned(),
@@ -193,7 +193,7 @@ pub(super) async fn delete_draft_or_withdraw(
                 format!("Event deleted. {WITHDRAWN}")
             }
         };
-        Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &message))
+        Ok(build_success_response_with_id(uri.path(), api.events.ids.get_or_assign_id(&event), &message))
     };
     spawn_and_delay_not_found(work).await
 }
@@ -233,7 +233,7 @@ fn revert_or_remove_draft(reader: &EventReader<'_>, entry: ContributionEntry) ->
         if contributions.find_withdrawn_version(&entry)?.is_some() {
             contributions.discard_draft_and_hold(&entry)?;
         } else {
-            contributions.queue.remove(&entry)?;
+            contributions.queue.remove_if_unchanged(&entry)?;
         }
         return Ok(DraftDeletion::WholeEvent);
     };
@@ -268,7 +268,7 @@ pub(super) async fn delete_event_alias(api: Api, uri: OriginalUri, upload: Uploa
     delete_draft_or_withdraw(api, uri, upload).await
 }
 
-fn success_response(path: &str, id: u64, text: &str) -> Json<Value> {
+fn build_success_response_with_id(path: &str, id: u64, text: &str) -> Json<Value> {
     let id = id.to_string();
     Json(json!({ "saved": true, "success": true, "name": text, "message": text, "url": path, "id": id }))
 }

@@ -92,7 +92,7 @@ pub(super) async fn add_attributes_or_objects(
     if body.len() <= PATCH_BYTES_MAX {
         let body = body.clone();
         let work = move |reader: &EventReader<'_>| try_add_as_patch(reader, name, kind, &body, duplicate.as_deref());
-        if let Some(added) = api.read_as_caller(&upload.writer, work).await? {
+        if let Some(added) = api.run_as_caller(&upload.writer, work).await? {
             return Ok(added);
         }
     }
@@ -129,7 +129,7 @@ pub(super) async fn add_elements_to_event(
         Ok(Some((edit.merge(reader.events, &change, Revision::default())?, uuids)))
     };
 
-    let Some((pending, uuids)) = api.read_as_caller(&upload.writer, work).await? else {
+    let Some((pending, uuids)) = api.run_as_caller(&upload.writer, work).await? else {
         return Ok(Vec::new());
     };
     let event =
@@ -169,7 +169,7 @@ pub(super) async fn edit_own_element(
         Ok((prepare_element_edit(reader, event, kind, uuid, Box::new(build_change))?, kind, uuid))
     };
 
-    let (pending, kind, uuid) = api.read_as_caller(writer, work).await?;
+    let (pending, kind, uuid) = api.run_as_caller(writer, work).await?;
     let saved = save_submit_or_publish(api, writer, pending).await?;
     Ok(EditedElement { event: load_saved_event(api, writer, &saved).await?, kind, uuid })
 }

@@ -34,7 +34,7 @@ use crate::reader::EventReader;
     )
 )]
 pub(super) async fn serve_manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
-    let tagged = api.events.read_as_caller(
+    let tagged = api.events.run_as_caller(
         caller,
         OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
         |reader| {

@@ -101,7 +101,7 @@ pub(super) async fn find_events_by_value(
 ) -> Result<Json<FindValuesResponse>> {
     let values = parse_values(&params.fields)?;
     let started = Instant::now();
-    let response = api.read_as_caller(&caller, move |reader| search_values(reader, values)).await;
+    let response = api.run_as_caller(&caller, move |reader| search_values(reader, values)).await;
 
     // Always padded: the latency would reveal hidden matches.
     pad_latency(started).await;

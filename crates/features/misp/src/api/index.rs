@@ -104,7 +104,7 @@ impl EventIndexBuilder<'_> {
         let reader = self.reader;
         let is_pull = self.request.is_pull;
         // A server that pulls also needs the hidden events.
-        handles.retain(|handle| is_pull || self.is_candidate(handle));
+        handles.retain(|handle| is_pull || self.passes_handle_filters(handle));
 
         if !is_pull && self.needs_all_index_entries(handles.len()) {
             let _ = reader.visit_index_batch(&handles, |handle, line| {
@@ -158,7 +158,7 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Whether an event passes the filters that need only its handle.
-    fn is_candidate(&self, handle: &ObjectHandle) -> bool {
+    fn passes_handle_filters(&self, handle: &ObjectHandle) -> bool {
         !self.drafts.lines.contains_key(&handle.object.uuid)
             && self.request.criteria.accept_published(handle.object.version, handle.stored)
     }
@@ -174,7 +174,7 @@ impl EventIndexBuilder<'_> {
     /// Whether a visible event matches the request. Its index entry and content are read only if a filter needs them.
     fn matches_request(&mut self, handle: &ObjectHandle) -> Result<bool> {
         let criteria = &self.request.criteria;
-        if !self.is_candidate(handle) {
+        if !self.passes_handle_filters(handle) {
             return Ok(false);
         }
         if criteria.asks_for_event_fields() {

@@ -14,7 +14,7 @@ use super::editing::random_uuid;
 use super::elements::{ElementChange, build_attribute_deletions, live_attributes};
 use super::error::{ApiError, forbidden_error};
 use super::params::MispParams;
-use super::saving::{spawn_and_delay_not_found, success_response};
+use super::saving::{spawn_and_delay_not_found, build_success_response};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 
@@ -111,7 +111,7 @@ fn add_deletions_for_omitted_attributes(edited: &mut Fields, stored: &Fields) {
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[OBJECT]).await }).await?;
-    Ok(success_response(uri.path(), "Object deleted"))
+    Ok(build_success_response(uri.path(), "Object deleted"))
 }
 
 /// Adds a reference from an object to another element.
@@ -151,7 +151,7 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[REFERENCE]).await }).await?;
-    Ok(success_response(uri.path(), "ObjectReference deleted"))
+    Ok(build_success_response(uri.path(), "ObjectReference deleted"))
 }
 
 /// The key for detecting duplicate objects: the name and the attribute values.

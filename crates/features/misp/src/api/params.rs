@@ -117,7 +117,7 @@ pub(super) fn pick_fields(fields: &Fields, names: &[&str]) -> Fields {
 }
 
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.
-pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
+pub(super) fn parse_json_within_limit<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
     if count_json_values(text) > VALUES_MAX {
         let message = format!("The body has more than {VALUES_MAX} JSON values: split it into several requests.");
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
@@ -134,7 +134,7 @@ fn parse_body_fields(body: &[u8]) -> Result<Fields> {
     if body.trim_ascii().is_empty() {
         return Ok(Fields::new());
     }
-    match parse(body)? {
+    match parse_json_within_limit(body)? {
         // Older clients wrap the parameters.
         Value::Object(mut fields) => match fields.remove("request") {
             Some(Value::Object(request)) => Ok(request),
@@ -192,11 +192,11 @@ mod tests {
     fn too_many_json_values_are_rejected() {
         let list = |item: &str, count| format!("[{}]", vec![item; count].join(","));
         for item in ["[0]", "{}", "0", r#"{"a":[]}"#] {
-            assert!(parse::<Value>(list(item, VALUES_MAX).as_bytes()).is_err(), "{item}");
+            assert!(parse_json_within_limit::<Value>(list(item, VALUES_MAX).as_bytes()).is_err(), "{item}");
         }
         // Characters inside strings do not count.
         let text = r#""[[{{,,\",,"#.to_owned() + &",".repeat(VALUES_MAX) + "\"";
         assert_eq!(count_json_values(list(&text, 3).as_bytes()), 4);
-        assert!(parse::<Vec<String>>(list(&text, 3).as_bytes()).is_ok());
+        assert!(parse_json_within_limit::<Vec<String>>(list(&text, 3).as_bytes()).is_ok());
     }
 }

@@ -22,7 +22,7 @@ use super::proposal_resolution::{
     PROPOSAL, Resolution, accept_or_discard_proposal, find_open_proposal, pick_state_fields,
 };
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, spawn_and_delay_not_found, success_response};
+use super::saving::{prepare_and_save, spawn_and_delay_not_found, build_success_response};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::ids::parse_json_uuid;
@@ -170,7 +170,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 pub(super) async fn import_pushed_proposals(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
-        let pushed = params::parse::<Vec<Fields>>(&upload.body)?;
+        let pushed = params::parse_json_within_limit::<Vec<Fields>>(&upload.body)?;
         let (stored, failed) =
             prepare_and_save(&api, &upload.writer, move |reader| merge_pushed_proposals(reader, name, &pushed)).await?;
         let message = match (stored, failed) {
@@ -352,7 +352,7 @@ pub(super) async fn propose_attribute_deletion(
 ) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
     spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Attribute, given)).await?;
-    Ok(success_response(uri.path(), "The proposal to delete the attribute has been saved"))
+    Ok(build_success_response(uri.path(), "The proposal to delete the attribute has been saved"))
 }
 
 /// Stores a proposal about the event or attribute that the path names; returns it as it is served.
@@ -369,7 +369,7 @@ async fn save_proposal(
     // If the saved proposal is not visible to the caller, echo what was submitted.
     let reload =
         move |reader: &EventReader<'_>| Ok(reader.find_annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
-    match api.read_as_caller(&upload.writer, reload).await? {
+    match api.run_as_caller(&upload.writer, reload).await? {
         Some(saved) => Ok(saved.fields),
         None => Ok(submitted),
     }
@@ -410,7 +410,7 @@ fn prepare_proposal(
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     spawn_and_delay_not_found(accept_or_discard_proposal(api, upload, Resolution::Accept)).await?;
-    Ok(success_response(uri.path(), "Proposed change accepted."))
+    Ok(build_success_response(uri.path(), "Proposed change accepted."))
 }
 
 /// Closes a proposal without applying it. Allowed for its author and the event's owner.
@@ -423,7 +423,7 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     spawn_and_delay_not_found(accept_or_discard_proposal(api, upload, Resolution::Discard)).await?;
-    Ok(success_response(uri.path(), "Proposal discarded."))
+    Ok(build_success_response(uri.path(), "Proposal discarded."))
 }
 
 /// A number that MISP writes as a string or as a number; 0 for anything else.

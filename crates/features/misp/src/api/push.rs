@@ -54,7 +54,7 @@ pub(super) async fn select_events_to_push(State(api): Api, upload: Upload) -> Re
             .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
 
         let started = Instant::now();
-        let wanted = api.read_as_caller(&writer, move |reader| select_wanted_events(reader, offers)).await?;
+        let wanted = api.run_as_caller(&writer, move |reader| select_wanted_events(reader, offers)).await?;
         pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };

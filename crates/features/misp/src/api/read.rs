@@ -16,28 +16,28 @@ pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 impl ApiState {
     /// Runs `work` on a blocking thread, with a reader that has this caller's rights.
-    pub(super) async fn read_as_caller<T: Send + 'static>(
+    pub(super) async fn run_as_caller<T: Send + 'static>(
         &self,
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         self.events
-            .read_as_caller(caller.clone(), OutputTarget::INTERACTIVE, work)
+            .run_as_caller(caller.clone(), OutputTarget::INTERACTIVE, work)
             .await
             .ok_or_else(ApiError::interrupted)?
     }
 
-    /// Like [`Self::read_as_caller`], for work that grows with the number of events.
+    /// Like [`Self::run_as_caller`], for work that grows with the number of events.
     pub(super) async fn read_bulk<T: Send + 'static>(
         &self,
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let output = OutputTarget::INTERACTIVE.in_lane(ReadLane::Bulk);
-        self.events.read_as_caller(caller.clone(), output, work).await.ok_or_else(ApiError::interrupted)?
+        self.events.run_as_caller(caller.clone(), output, work).await.ok_or_else(ApiError::interrupted)?
     }
 
-    /// Like [`Self::read_as_caller`], but pads the latency of a not-found result, so that hidden and absent events
+    /// Like [`Self::run_as_caller`], but pads the latency of a not-found result, so that hidden and absent events
     /// look alike.
     pub(super) async fn run_and_delay_not_found<T: Send + 'static>(
         &self,
@@ -45,7 +45,7 @@ impl ApiState {
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let started = Instant::now();
-        delay_if_not_found(started, self.read_as_caller(caller, work).await).await
+        delay_if_not_found(started, self.run_as_caller(caller, work).await).await
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) fn build_release_section(report: &PublishResponse) -> Result<Value> {
         return Err(refusal(reason.lines().next().unwrap_or_default()));
     }
 
-    let recipients = recipient_countries(object);
+    let recipients = collect_recipient_countries(object);
     if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
         return Err(refusal(&format_withholding_reasons(object)));
     }
@@ -70,7 +70,7 @@ fn format_quality_advice(quality: &QualityFindings) -> Vec<String> {
 }
 
 /// The countries whose hubs receive at least one part of the event.
-pub(crate) fn recipient_countries(object: &PublishedObject) -> BTreeSet<&str> {
+pub(crate) fn collect_recipient_countries(object: &PublishedObject) -> BTreeSet<&str> {
     object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.as_str()).collect()
 }
 

@@ -12,7 +12,7 @@ use super::elements::ElementChange;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{spawn_and_delay_not_found, success_response};
+use super::saving::{spawn_and_delay_not_found, build_success_response};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 use crate::reader::{EventReader, EventView, ListingScope};
@@ -126,5 +126,5 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
         spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[REPORT]).await }).await?;
     let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
     let how = if remains { "soft" } else { "hard" };
-    Ok(success_response(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))
+    Ok(build_success_response(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))
 }

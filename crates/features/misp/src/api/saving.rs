@@ -55,7 +55,7 @@ pub(super) async fn prepare_and_save<T: Send + 'static>(
     caller: &Caller,
     make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T)> + Send + 'static,
 ) -> Result<T> {
-    let (pending, outcome) = api.read_as_caller(caller, make).await?;
+    let (pending, outcome) = api.run_as_caller(caller, make).await?;
     if let Some(pending) = pending {
         save_submit_or_publish(api, caller, pending).await?;
     }
@@ -92,7 +92,7 @@ pub(super) async fn save_submit_or_publish(
         return save_unpublished(api, caller.clone(), pending).await;
     }
 
-    publish_now(api, caller, pending).await
+    publish_without_review(api, caller, pending).await
 }
 
 async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<SavedEvent> {
@@ -110,7 +110,7 @@ async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingV
 }
 
 /// Publishes a version without review, and records it as the contribution of the caller's organisation.
-async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
+async fn publish_without_review(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
     // Share the document instead of moving it: if publishing is delayed, a copy is kept for its organisation to read.
     let document = PublishDocument::from(std::mem::take(&mut pending.document));
 
@@ -125,7 +125,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
 
     let (state, release) = match release_document(api, document.clone()).await {
         Ok(published) => published,
-        Err(error) => return Err(revert_claim(api, claimed, previous, error).await),
+        Err(error) => return Err(revert_claim_and_choose_error(api, claimed, previous, error).await),
     };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
 
@@ -156,7 +156,7 @@ async fn record_publication(
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
 
-    let logged = api.read_as_caller(caller, move |reader| Ok(reader.log_access(AccessAction::Published, &event)?));
+    let logged = api.run_as_caller(caller, move |reader| Ok(reader.log_access(AccessAction::Published, &event)?));
     if logged.await.is_err() {
         tracing::error!("cannot write to the access log");
     }
@@ -173,7 +173,7 @@ fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
 }
 
 /// Reverts the ownership claim on an event after a failed publish; returns the error for the caller.
-async fn revert_claim(
+async fn revert_claim_and_choose_error(
     api: &Arc<ApiState>,
     claimed: Contribution,
     before: Option<ContributionEntry>,
@@ -222,7 +222,7 @@ pub(super) async fn load_saved_event(
     saved: &SavedEvent,
 ) -> Result<Option<ServedEvent>> {
     let name = EventName::Uuid(saved.event);
-    api.read_as_caller(caller, move |reader| {
+    api.run_as_caller(caller, move |reader| {
         Ok(reader.open_draft_or_published(name)?.and_then(|event| event.join_portions()))
     })
     .await
@@ -272,6 +272,6 @@ fn build_minimal_response(api: &ApiState, uuid: &ObjectUuid, title: &str, releas
     Json(response).into_response()
 }
 
-pub(super) fn success_response(path: &str, message: &str) -> Json<Value> {
+pub(super) fn build_success_response(path: &str, message: &str) -> Json<Value> {
     Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": path }))
 }

@@ -56,7 +56,7 @@ pub(super) async fn find_sightings(
     is_pull: bool,
 ) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
-    let found = api.read_as_caller(&caller, move |reader| {
+    let found = api.run_as_caller(&caller, move |reader| {
         let reader = &choose_sighting_reader(reader, &criteria, is_pull);
         let collector = SightingCollector { reader, criteria: &criteria, is_pull, sightings: Vec::new(), bytes: 0 };
         let mut found = collector.collect(context)?;
@@ -113,7 +113,7 @@ impl SightingCollector<'_, '_> {
                 }
             }
             _ => {
-                for event in reader.sighted_events()? {
+                for event in reader.list_sighted_events()? {
                     self.add_event_sightings(reader, EventName::Uuid(event), None)?;
                 }
             }

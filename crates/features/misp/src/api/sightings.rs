@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
 use super::params::MispParams;
-use super::saving::success_response;
+use super::saving::build_success_response;
 use super::sighting_search::{SightingScope, find_sightings};
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, SightingReporterScope};
@@ -39,7 +39,7 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
 pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
     let started = Instant::now();
-    let added = api.read_as_caller(&caller, move |reader| {
+    let added = api.run_as_caller(&caller, move |reader| {
         let reader = reader.with_other_formats();
         let attributes = match &report.subject {
             SightingReportSubject::Attribute(name) => reader.find_attribute(*name)?.into_iter().collect(),
@@ -82,8 +82,8 @@ pub(super) async fn add_to_attribute(api: Api, caller: Caller, params: MispParam
 pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let none = || ApiError::not_found("Invalid sighting.");
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
-    api.read_as_caller(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
-    Ok(success_response(&format!("/sightings/delete/{}", params.subject), "Sighting successfully deleted."))
+    api.run_as_caller(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
+    Ok(build_success_response(&format!("/sightings/delete/{}", params.subject), "Sighting successfully deleted."))
 }
 
 /// Sightings of one event or attribute.

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::elements::{EditedElement, ElementChange, edit_own_element, element_to_json};
 use super::error::{ApiError, Result};
-use super::saving::{spawn_and_delay_not_found, success_response};
+use super::saving::{spawn_and_delay_not_found, build_success_response};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};
@@ -36,12 +36,12 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         let attach_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
         if change_local_tags(&api, &caller, element, attach_local).await?.is_some() {
-            return Ok(success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
+            return Ok(build_success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
 
         let changed = tag_own_element(&api, &caller, element, tag.clone(), is_local).await?;
         let scope = if is_local { "Local" } else { "Global" };
-        Ok(success_response(
+        Ok(build_success_response(
             uri.path(),
             &format!("{scope} tag {tag} successfully attached to {}.", format_element_name(&changed)),
         ))
@@ -80,13 +80,13 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         let remove_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
         match change_local_tags(&api, &caller, element, remove_local).await? {
-            Some(true) => return Ok(success_response(uri.path(), &format!("Tag {tag} successfully removed."))),
+            Some(true) => return Ok(build_success_response(uri.path(), &format!("Tag {tag} successfully removed."))),
             Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
             None => {}
         }
 
         let changed = untag_own_element(&api, &caller, element, &tag).await?;
-        Ok(success_response(
+        Ok(build_success_response(
             uri.path(),
             &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
         ))
@@ -131,7 +131,7 @@ async fn change_local_tags<T: Send + 'static>(
         let Some(event) = reader.open_published(name)? else { return Ok(None) };
         Ok(Some(write(&shared, organisation, *event.uuid())?))
     };
-    api.read_as_caller(caller, work).await
+    api.run_as_caller(caller, work).await
 }
 
 /// Only accounts that may write can change an event's own tags.
@@ -152,7 +152,7 @@ impl FromRequest<Arc<ApiState>> for TaggingRequest {
     async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self> {
         let (mut parts, body) = request.into_parts();
         let caller = Caller::from_request_parts(&mut parts, api).await?;
-        let fields: Fields = params::parse(&read_body(body, BODY_BYTES_MAX).await?)?;
+        let fields: Fields = params::parse_json_within_limit(&read_body(body, BODY_BYTES_MAX).await?)?;
         let text = |name: &str| fields.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
         let element = text("uuid").and_then(EventName::parse).ok_or_else(ApiError::event_not_found)?;
         let tag = text("tag").ok_or_else(|| ApiError::bad_request("Name the tag in `tag`."))?.to_owned();

@@ -72,7 +72,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
         // A MISP server that pushes asks for a brief response. A proxy may hide its user agent, so for an
         // organisation's account `decode_body` also looks for signs of a push in the body.
         let may_push = is_brief && (is_server || writer.kind == ClientKind::Organisation);
-        let prepare = move |api: &ApiState| decode_body(api, body, may_push, is_server);
+        let prepare = move |api: &ApiState| decode_body_and_detect_push(api, body, may_push, is_server);
         let (is_push, body) = run_blocking_with_state(api, prepare).await?;
 
         Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
@@ -91,7 +91,7 @@ impl Upload {
 
     /// The fields of the one element in the body, which may be wrapped in its kind.
     pub(super) fn parse_fields(&self, kind: ElementKind) -> Result<Fields> {
-        let mut fields: Fields = params::parse(&self.body)?;
+        let mut fields: Fields = params::parse_json_within_limit(&self.body)?;
         match fields.get_mut(kind.key()) {
             Some(Value::Object(inner)) => Ok(std::mem::take(inner)),
             _ => Ok(fields),
@@ -101,7 +101,7 @@ impl Upload {
     /// Whether the body or the path requests a hard delete.
     pub(super) fn asks_for_hard_delete(&self) -> bool {
         ["1", "true", "hard:1"].iter().any(|parameter| self.has_parameter(parameter))
-            || params::parse::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
+            || params::parse_json_within_limit::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
     }
 }
 
@@ -119,7 +119,7 @@ fn split_path(path: &RawPathParams) -> (String, Vec<String>) {
 }
 
 /// Decodes a body and resolves its sharing groups. Also returns whether it is a server's push.
-fn decode_body(api: &ApiState, body: Vec<u8>, may_push: bool, is_server: bool) -> Result<(bool, Vec<u8>)> {
+fn decode_body_and_detect_push(api: &ApiState, body: Vec<u8>, may_push: bool, is_server: bool) -> Result<(bool, Vec<u8>)> {
     let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
 
     // A proxy may have replaced the user agent.

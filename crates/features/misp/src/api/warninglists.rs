@@ -26,7 +26,7 @@ const VALUES_MAX: usize = 5_000;
 )]
 pub(super) async fn list_warning_lists(State(api): Api, _: Caller) -> Json<Value> {
     let lists: Vec<Value> =
-        api.publisher.benign().current_guard().warning_lists().iter().map(warning_list_to_json).collect();
+        api.publisher.benign().get_or_rebuild_guard().warning_lists().iter().map(warning_list_to_json).collect();
     Json(json!({ "Warninglists": lists }))
 }
 
@@ -59,8 +59,8 @@ fn warning_list_to_json(list: &WarningList) -> Value {
 pub(super) async fn look_up_values(State(api): Api, caller: Caller, body: Body) -> JsonResult {
     let values = parse_values(&read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
-    let found = api.read_as_caller(&caller, move |_| {
-        let guard = publisher.benign().current_guard();
+    let found = api.run_as_caller(&caller, move |_| {
+        let guard = publisher.benign().get_or_rebuild_guard();
         Ok(find_matches_by_value(guard.warning_lists(), values))
     });
     let found = found.await?;
@@ -87,6 +87,6 @@ fn find_matches_by_value(lists: &WarningLists, values: Vec<String>) -> Map<Strin
 }
 
 fn parse_values(body: &[u8]) -> Result<Vec<String>> {
-    let values = params::parse_string_list(&params::parse::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
+    let values = params::parse_string_list(&params::parse_json_within_limit::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
     values.ok_or_else(|| ApiError::bad_request(format!("Send a list of at most {VALUES_MAX} strings.")))
 }

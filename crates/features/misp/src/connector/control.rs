@@ -75,7 +75,7 @@ impl MispConnector {
         let account = Arc::new(Account { publishes: config.pull, ..Account::for_connector(&config.id, organisation) });
         Self {
             handle: rounds::create_handle(&hub, &config),
-            state_store: SyncState::store_for_connector(&context.storage, &config.id),
+            state_store: SyncState::open_connector_store(&context.storage, &config.id),
             follower: context.access.follower(&format!("misp/{}", config.id)),
             config,
             hub,
@@ -197,7 +197,7 @@ impl MispConnector {
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);
         let output = OutputTarget::for_third_party(ExportSurface::Misp, access::CarriedMarkings::Exercise);
-        Ok(self.events.read_as_caller(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
+        Ok(self.events.run_as_caller(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
     }
 
     pub(crate) fn name(&self) -> &str {

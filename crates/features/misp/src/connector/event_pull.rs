@@ -18,7 +18,7 @@ use super::source::PullSource;
 use super::{
     ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, clusters, missing,
 };
-use crate::api::{format_withholding_reasons, recipient_countries};
+use crate::api::{format_withholding_reasons, collect_recipient_countries};
 use crate::contributions::ownership_claim;
 use crate::organisations::host_organisation;
 
@@ -196,7 +196,7 @@ pub(super) fn migrate_owner_and_decide_skip(
     }
 
     // An event that another hub has published belongs to that hub.
-    let versions = connector.publisher.known_versions(&claim.object)?;
+    let versions = connector.publisher.list_known_versions(&claim.object)?;
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         return Ok(Some((SyncOutcome::NotOurs, describe_owning_hub(connector, &foreign.origin()))));
     }
@@ -252,7 +252,7 @@ fn compute_min_republish_version(
     if !waiting.may_return || connector.events.withdrawals.latest_withdrawal_class(event)? != Some(Class::Error) {
         return Ok(None);
     }
-    let newest = connector.publisher.known_versions(event)?.pop();
+    let newest = connector.publisher.list_known_versions(event)?.pop();
     Ok(newest.map(|newest| ObjectVersion(newest.version().0.saturating_add(2))))
 }
 
@@ -262,7 +262,7 @@ fn outcome_from_report(report: &PublishResponse) -> OutcomeWithReason {
     if let Some(reason) = &object.refused {
         return (SyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
     }
-    let recipients = recipient_countries(object);
+    let recipients = collect_recipient_countries(object);
     if recipients.is_empty() {
         return (SyncOutcome::Refused, format_withholding_reasons(object));
     }

@@ -231,7 +231,7 @@ impl EventPush<'_> {
 
         // Load the event as the server may see it. `known` lists the elements of all our versions, to tell them
         // from the server's own.
-        let Some(mut body) = connector.run_as_server_account(move |reader| load_document(reader, event)).await? else {
+        let Some(mut body) = connector.run_as_server_account(move |reader| load_and_record_for_push(reader, event)).await? else {
             return Ok(UpdateAttempt::Hidden);
         };
         let known = connector.run_as_server_account(move |reader| reader.collect_known_elements(&event)).await?;
@@ -326,7 +326,7 @@ fn verify_push(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -
 }
 
 /// The parts of an event that the server is allowed to have, for comparison with its copy.
-fn load_document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
+fn load_and_record_for_push(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
     let whole = reader.open_and_record_for_push(&event)?.and_then(|event| event.join_portions());
     Ok(whole.map(|event| into_server_form(event).into_document()))
 }

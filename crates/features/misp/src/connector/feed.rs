@@ -46,7 +46,7 @@ impl MispFeedClient {
     }
 
     async fn fetch(&self, path: &str, known: Option<&str>, bytes_max: usize) -> Result<OutboundResponse> {
-        let mut request = self.remote.request(Method::GET, path);
+        let mut request = self.remote.build_request(Method::GET, path);
         if let Some(key) = &self.key {
             request = request.header(AUTHORIZATION, key.clone());
         }

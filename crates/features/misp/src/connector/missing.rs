@@ -136,7 +136,7 @@ fn record_withdrawn_and_count_pending(connector: &MispConnector, state: &mut Syn
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
     for (event, entry) in state.list_entries_with_outcome(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
-        match connector.publisher.known_versions(&event)?.last() {
+        match connector.publisher.list_known_versions(&event)?.last() {
             Some(newest) if !newest.is_live_local() => withdrawn.push((event, entry.into_withdrawn())),
             _ => waiting += 1,
         }
@@ -156,7 +156,7 @@ async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, e
         cancel_holds_of_event(&publisher, event)?;
 
         // Leave an operator's withdrawal as it is: it must not be undone when the server publishes the event again.
-        match publisher.known_versions(&event)?.last() {
+        match publisher.list_known_versions(&event)?.last() {
             Some(newest) if newest.is_live_local() => withdrawals.withdraw(&request).map(|_| true),
             _ => Ok(false),
         }

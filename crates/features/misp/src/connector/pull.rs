@@ -237,7 +237,7 @@ fn is_unprocessed_version(event: &RemoteIndexEntry, state: &SyncState) -> bool {
 
 /// A digest of the inputs other than the event that can cause a rejection: policy, membership, settings and program version.
 fn compute_rules_digest(connector: &MispConnector) -> String {
-    let rules = connector.publisher.release_rule_fingerprints();
+    let rules = connector.publisher.collect_release_rule_fingerprints();
     let mut pieces: Vec<&[u8]> = vec![env!("CARGO_PKG_VERSION").as_bytes()];
     pieces.extend(rules.iter().map(Vec::as_slice));
     pieces.extend(connector.config.organisations.iter().map(|organisation| organisation.0.as_slice()));

@@ -18,7 +18,7 @@ use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. A transient policy error, or the erasure of a departing hub, must not trigger them.
 pub(super) fn are_retractions_allowed(connector: &MispConnector) -> bool {
-    connector.publisher.is_policy_settled()
+    connector.publisher.is_policy_current_and_not_leaving()
 }
 
 /// Selects the pushed and now `hidden` events that must be retracted, with the reason for each.
@@ -34,7 +34,7 @@ pub(super) async fn select_and_record_retractions(
     let lookup = connector.run_as_server_account(move |reader| {
         let mut retractions = Vec::new();
         for event in hidden {
-            if let Some(unavailability) = reader.unavailability_reason(&event)? {
+            if let Some(unavailability) = reader.classify_unavailability(&event)? {
                 retractions.push((event, unavailability));
             }
         }
@@ -163,7 +163,7 @@ async fn empty_remote_event(
     // First try to blank each element as well as flag it deleted. Some MISP versions ignore that, so fall back to
     // the bare flag.
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-        if is_empty(&remote, must_remove) {
+        if is_fully_retracted(&remote, must_remove) {
             break;
         }
 
@@ -182,7 +182,7 @@ async fn empty_remote_event(
 /// Builds the final entry. Anything left that may have come from this hub is reported to the operator.
 fn build_final_retraction_entry(remote: &RemoteCopy, known: Option<&KnownElements>, previous: &SyncEntry) -> SyncEntry {
     let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_contain(element));
-    if is_empty(remote, may_be_ours) {
+    if is_fully_retracted(remote, may_be_ours) {
         return build_retracted_entry(previous);
     }
     build_ignored_deletion_entry(previous, previous.version, remote.count_undeleted(may_be_ours))
@@ -210,7 +210,7 @@ pub(super) async fn delete_attributes_with_proposals(
 }
 
 /// Whether the title and all elements to be retracted are emptied.
-fn is_empty(remote: &RemoteCopy, must_remove: &impl Fn(&ObjectUuid) -> bool) -> bool {
+fn is_fully_retracted(remote: &RemoteCopy, must_remove: &impl Fn(&ObjectUuid) -> bool) -> bool {
     remote.content_hash == hash_content(|name| (name == "info").then_some(DELETED))
         && remote.count_undeleted(must_remove) == 0
 }

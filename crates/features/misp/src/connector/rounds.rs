@@ -57,7 +57,7 @@ impl MispConnector {
             report.to_result()?;
             // An idle push has not contacted the server, so it does not clear an earlier failure.
             let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
-            match self.handle.failure() {
+            match self.handle.last_failure() {
                 Some(failure) if is_idle => Err(failure.into()),
                 _ => Ok(()),
             }

@@ -336,7 +336,7 @@ impl MispServerClient {
     }
 
     fn build_request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
-        let request = self.remote.request(method, path).header(AUTHORIZATION, self.key.clone());
+        let request = self.remote.build_request(method, path).header(AUTHORIZATION, self.key.clone());
         request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json")
     }
 }
@@ -406,7 +406,7 @@ struct ErrorBody<'a> {
 }
 
 impl ErrorBody<'_> {
-    fn reason(&self) -> Option<String> {
+    fn format_reason(&self) -> Option<String> {
         let errors =
             self.errors.map(|errors| serde_json::from_str(errors.get()).unwrap_or_else(|_| errors.get().to_owned()));
         let errors = errors.filter(|errors: &String| !["", "[]", "{}", &self.message].contains(&errors.as_str()));
@@ -448,7 +448,7 @@ fn check_status(what: &'static str, response: OutboundResponse) -> Result<Outbou
     }
 
     let refusal = Some(&response.body).filter(|body| body.len() <= TREE_BYTES_MAX);
-    let refusal = refusal.and_then(|body| serde_json::from_slice::<ErrorBody<'_>>(body).ok()?.reason());
+    let refusal = refusal.and_then(|body| serde_json::from_slice::<ErrorBody<'_>>(body).ok()?.format_reason());
     let message = refusal.map_or_else(|| "no reason given".to_owned(), |reason| sanitise_remote_text(&reason));
 
     let status = response.status.as_u16();

@@ -170,7 +170,7 @@ pub struct SyncState {
 
 impl SyncState {
     /// Where the state of the connector with this id is stored.
-    pub fn store_for_connector(storage: &GatewayStorage, id: &str) -> KeyValueStore {
+    pub fn open_connector_store(storage: &GatewayStorage, id: &str) -> KeyValueStore {
         storage.key_value_store(Dataset::MispConnectors).with_prefix(id)
     }
 
@@ -376,7 +376,7 @@ mod tests {
     }
 
     fn open(storage: &GatewayStorage, id: &str) -> SyncState {
-        SyncState::open(SyncState::store_for_connector(storage, id), id).unwrap()
+        SyncState::open(SyncState::open_connector_store(storage, id), id).unwrap()
     }
 
     fn entry(outcome: SyncOutcome, detail: &str) -> SyncEntry {
@@ -388,7 +388,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let storage = storage(&folder);
         let event = ObjectUuid([1; 16]);
-        let stored = SyncState::store_for_connector(&storage, "national");
+        let stored = SyncState::open_connector_store(&storage, "national");
         let shard = shard_name(shard_index(&event));
         // As earlier releases stored it.
         stored.set(&shard, &codec::encode(&vec![(event, entry(SyncOutcome::Pushed, "canary"))])).unwrap();

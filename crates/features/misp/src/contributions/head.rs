@@ -71,7 +71,7 @@ impl DraftHead {
     /// Divides a whole event, whose marked units are `units`.
     pub(super) fn from_event(event: SplitEvent<'_>, units: Units, profile: &DraftProfile) -> (Self, Vec<NewChunk>) {
         let mut head = Self { outline: event.outline, profile: codec::encode(profile), ..Self::default() };
-        let mut context = head.index_units(&event.members, &units, Some(NO_POSITION));
+        let mut context = head.index_units_and_find_restricted(&event.members, &units, Some(NO_POSITION));
         drop(units);
 
         let mut seen = HashSet::new();
@@ -92,8 +92,8 @@ impl DraftHead {
     }
 
     /// Appends members, whose marked units are among `units`. `None` if one of them can restrict other elements.
-    pub(super) fn append(&mut self, members: &[EventMember<'_>], units: &Units) -> Option<Vec<NewChunk>> {
-        let restricted = self.index_units(members, units, None);
+    pub(super) fn append_if_unrestricted(&mut self, members: &[EventMember<'_>], units: &Units) -> Option<Vec<NewChunk>> {
+        let restricted = self.index_units_and_find_restricted(members, units, None);
         let is_plain = restricted.is_empty() && !members.iter().any(|member| member.names_target);
         is_plain.then(|| self.append_members_and_chunk(members, &restricted))
     }
@@ -102,7 +102,7 @@ impl DraftHead {
     /// are more restricted than the event, such as a confidential address in a public report. `units` is the parsed
     /// event, split into pieces that each have their own sharing rules (marking). A unit that belongs to no new
     /// member is indexed at `default_position`, or skipped if that is `None`.
-    fn index_units(
+    fn index_units_and_find_restricted(
         &mut self,
         members: &[EventMember<'_>],
         units: &Units,

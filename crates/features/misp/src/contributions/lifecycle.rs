@@ -52,7 +52,7 @@ impl Contributions {
         let Contribution { event, version, ref state, .. } = entry.contribution;
         let Some(awaited) = find_awaited_version(&entry.contribution) else { return Ok(Some(entry)) };
 
-        let versions = self.publisher.known_versions(&event)?;
+        let versions = self.publisher.list_known_versions(&event)?;
         if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
             let closed = Contribution { version: awaited, ..entry.contribution.clone() };
             return self.queue.mark_published_if_unchanged(&entry, closed);
@@ -62,7 +62,7 @@ impl Contributions {
         if *state == ContributionStatus::OnHold
             && !self.list_holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version)))
         {
-            return self.queue.set_status(&entry, ContributionStatus::Draft, self.hub.now());
+            return self.queue.set_status_if_unchanged(&entry, ContributionStatus::Draft, self.hub.now());
         }
         Ok(Some(entry))
     }
@@ -82,13 +82,13 @@ impl Contributions {
                 let closed = Contribution { version, ..entry.contribution.clone() };
                 self.queue.mark_published_if_unchanged(&entry, closed)
             }
-            None => self.queue.remove(&entry),
+            None => self.queue.remove_if_unchanged(&entry),
         }
     }
 
     /// Whether anybody has published this UUID, regardless of visibility.
     pub(crate) fn is_uuid_taken(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(!self.publisher.known_versions(event)?.is_empty())
+        Ok(!self.publisher.list_known_versions(event)?.is_empty())
     }
 
     /// Cancels an event's delayed publish before an edit, so that the uncorrected version is not sent.

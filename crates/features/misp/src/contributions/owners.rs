@@ -29,7 +29,7 @@ impl Contributions {
     }
 
     /// The live version of an event that belongs to `organisation` but has no entry here, as after a restore.
-    pub(crate) fn version_without_entry(
+    pub(crate) fn find_owned_version_without_entry(
         &self,
         event: &ObjectUuid,
         organisation: &ObjectUuid,
@@ -65,7 +65,7 @@ impl Contributions {
 
         for entry in self.queue.list(|contribution| contribution.published.is_some())? {
             let Contribution { event, organisation, published, state, .. } = entry.contribution;
-            let known = self.publisher.known_versions(&event)?;
+            let known = self.publisher.list_known_versions(&event)?;
             let is_on_hold = state == ContributionStatus::OnHold;
             if is_on_hold || known.iter().any(|known| Some(known.version()) == published) {
                 self.publisher.assign_to_organisation(&event, &organisation)?;

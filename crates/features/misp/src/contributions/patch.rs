@@ -129,7 +129,7 @@ impl Contributions {
         let uuids: HashSet<ObjectUuid> = addition.uuids.iter().copied().collect();
         let SplitEvent { title, mut members, .. } = SplitEvent::of(&document)?;
         members.retain(|member| member.uuid.is_some_and(|uuid| uuids.contains(&uuid)));
-        let chunks = head.append(&members, part.view.units())?;
+        let chunks = head.append_if_unrestricted(&members, part.view.units())?;
 
         // Give up if the new elements did not all come through, or if the event nears its size limit, which only a
         // full parse checks.

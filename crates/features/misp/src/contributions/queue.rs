@@ -89,12 +89,12 @@ impl ContributionQueue {
 
     /// An entry's own document, which may be only a head; `None` if it has none, or if its key is destroyed or lost.
     pub(super) fn load_document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
-        self.stored.document(entry.number)
+        self.stored.read_document(entry.number)
     }
 
     /// A head, chunk or index; `None` if it is destroyed or lost.
     pub(super) fn load_decoded<T: for<'b> Decode<'b, ()>>(&self, number: u64) -> Result<Option<T>, StoreError> {
-        let Some(bytes) = self.stored.document(QueueNumber(number))? else { return Ok(None) };
+        let Some(bytes) = self.stored.read_document(QueueNumber(number))? else { return Ok(None) };
         minicbor::decode(&bytes).map(Some).map_err(|_| StoreError::Inconsistent { what: "draft" })
     }
 
@@ -120,7 +120,7 @@ impl ContributionQueue {
             if let Some(before) = index.insert(index_key(&entry.contribution), entry.clone()) {
                 // A crash before this removal leaves both entries; the newer one is used when loading.
                 let unused = &before.contribution.part_numbers() - &entry.contribution.part_numbers();
-                self.destroy(unused.into_iter().chain([before.number]))?;
+                self.destroy_records(unused.into_iter().chain([before.number]))?;
             }
             Ok(entry)
         })
@@ -142,14 +142,14 @@ impl ContributionQueue {
         Ok(ContributionEntry { number: self.stored.push(codec::encode(&contribution), head)?, contribution })
     }
 
-    fn destroy(&self, numbers: impl IntoIterator<Item = QueueNumber>) -> Result<(), StoreError> {
+    fn destroy_records(&self, numbers: impl IntoIterator<Item = QueueNumber>) -> Result<(), StoreError> {
         let numbers = Vec::from_iter(numbers);
         numbers.iter().for_each(|number| self.terms.invalidate(&number.0));
         if numbers.is_empty() { Ok(()) } else { self.stored.remove(&numbers) }
     }
 
     /// Changes the status and keeps the document. If the entry no longer equals `copy`, only returns the current entry.
-    pub(crate) fn set_status(
+    pub(crate) fn set_status_if_unchanged(
         &self,
         copy: &ContributionEntry,
         state: ContributionStatus,
@@ -171,9 +171,9 @@ impl ContributionQueue {
     }
 
     /// Destroys an entry with its document.
-    pub(crate) fn remove(&self, copy: &ContributionEntry) -> Result<Option<ContributionEntry>> {
+    pub(crate) fn remove_if_unchanged(&self, copy: &ContributionEntry) -> Result<Option<ContributionEntry>> {
         self.update_if_unchanged(copy, |index| {
-            self.destroy(copy.contribution.part_numbers().into_iter().chain([copy.number]))?;
+            self.destroy_records(copy.contribution.part_numbers().into_iter().chain([copy.number]))?;
             index.remove(&index_key(&copy.contribution));
             Ok(None)
         })
@@ -234,7 +234,7 @@ impl ContributionQueue {
     fn load_index_and_clean_up(&self) -> Result<ContributionIndex> {
         let mut index = ContributionIndex::new();
         let mut outdated = BTreeSet::new();
-        for (number, bytes) in self.stored.entries()? {
+        for (number, bytes) in self.stored.load_entries()? {
             // A chunk or index counts as outdated until an entry turns out to refer to it.
             if bytes == PART {
                 outdated.insert(number);
@@ -262,7 +262,7 @@ impl ContributionQueue {
 
         // Reads go on when the store cannot be written, for example on a full disk.
         if !self.stored.is_read_only()
-            && let Err(error) = self.destroy(outdated)
+            && let Err(error) = self.destroy_records(outdated)
         {
             tracing::warn!(%error, "cannot remove outdated drafts: the next start tries again");
         }
@@ -297,9 +297,9 @@ impl ContributionQueue {
         let bytes = codec::encode(&contribution);
         let number = match index.get(&index_key(&contribution)) {
             Some(previous) => {
-                self.stored.update_and_destroy_document(previous.number, &bytes)?;
+                self.stored.replace_entry_and_destroy_document(previous.number, &bytes)?;
                 self.terms.invalidate(&previous.number.0);
-                self.destroy(previous.contribution.part_numbers())?;
+                self.destroy_records(previous.contribution.part_numbers())?;
                 previous.number
             }
             None => self.stored.push_entry(&bytes)?,

@@ -9,14 +9,14 @@ use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, 
 impl Contributions {
     /// Whether the entry's organisation has published the event and has not withdrawn it.
     pub(crate) fn is_live(&self, entry: &ContributionEntry) -> Result<bool> {
-        let newest = self.publisher.known_versions(&entry.contribution.event)?.pop();
+        let newest = self.publisher.list_known_versions(&entry.contribution.event)?.pop();
         Ok(entry.contribution.published.is_some() && newest.is_some_and(|newest| newest.is_live_local()))
     }
 
     /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
     pub(crate) fn find_withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
         let Contribution { event, organisation, published, .. } = &entry.contribution;
-        let Some(newest) = self.publisher.known_versions(event)?.pop() else { return Ok(None) };
+        let Some(newest) = self.publisher.list_known_versions(event)?.pop() else { return Ok(None) };
         if newest.is_live_local() || published.is_none() || self.is_owned_by_others(event, organisation)? {
             return Ok(None);
         }
@@ -29,7 +29,7 @@ impl Contributions {
         if open.state == ContributionStatus::OnHold {
             self.cancel_hold(open)?;
         }
-        let Some(version) = open.published else { return self.queue.remove(entry).map(drop) };
+        let Some(version) = open.published else { return self.queue.remove_if_unchanged(entry).map(drop) };
         let authors = open.published_authors.clone().or_else(|| open.authors.clone());
         let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };
         self.queue.mark_published_and_destroy_document(closed).map(drop)

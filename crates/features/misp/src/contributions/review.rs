@@ -70,7 +70,7 @@ pub struct RefuseContribution {
 
 impl Contributions {
     /// The entries that wait for an operator.
-    pub fn list_submitted(&self) -> Result<Vec<ContributionEntry>> {
+    pub fn refresh_and_list_submitted(&self) -> Result<Vec<ContributionEntry>> {
         let mut submitted = Vec::new();
         for entry in self.queue.list(|one| one.state == ContributionStatus::Submitted)? {
             submitted.extend(
@@ -83,7 +83,7 @@ impl Contributions {
 
     /// Summaries of the submitted contributions, oldest first.
     pub fn summarise_submitted(&self, accounts: &Accounts) -> Result<ContributionList> {
-        let mut waiting = self.list_submitted()?;
+        let mut waiting = self.refresh_and_list_submitted()?;
         waiting.sort_by_key(|entry| (entry.contribution.since, entry.number));
         let contributions = waiting.iter().map(|entry| self.summarise(accounts, entry)).collect::<Result<_, _>>()?;
         Ok(ContributionList { contributions })
@@ -181,12 +181,12 @@ impl Contributions {
     ) -> Result<ContributionSummary, ServiceError> {
         let (entry, _lock) = self.lock_submission(id)?;
         let summary = self.summarise(accounts, &entry)?;
-        self.queue.set_status(&entry, ContributionStatus::Refused(reason), self.hub.now())?;
+        self.queue.set_status_if_unchanged(&entry, ContributionStatus::Refused(reason), self.hub.now())?;
         Ok(summary)
     }
 
     fn find_submission(&self, id: u64) -> Result<ContributionEntry, ServiceError> {
-        self.list_submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
+        self.refresh_and_list_submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
             ServiceError::not_found_with_message(format!("no pending contribution {id}"))
                 .with_hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
         })

@@ -96,7 +96,7 @@ impl Hub {
     }
 
     fn rows(&self) -> usize {
-        self.hub.context.storage.contribution_queue().entries().unwrap().len()
+        self.hub.context.storage.contribution_queue().load_entries().unwrap().len()
     }
 }
 
@@ -176,9 +176,9 @@ async fn erasure_destroys_the_chunks_and_index_that_had_the_value() {
     let items = block_in_place(|| subjects.search_for_value(&find)).unwrap().items.into_iter().collect();
     let erase =
         SubjectEraseRequest { value: value(3), rest, reason: "request".into(), objects: Default::default(), items };
-    block_in_place(|| subjects.erase(&erase, 1_001)).unwrap();
+    block_in_place(|| subjects.erase_or_correct_value(&erase, 1_001)).unwrap();
     let stored = hub.hub.context.storage.contribution_queue();
-    assert!(parts.len() == 2 && parts.iter().all(|part| stored.document(*part).unwrap().is_none()));
+    assert!(parts.len() == 2 && parts.iter().all(|part| stored.read_document(*part).unwrap().is_none()));
     assert_eq!((hub.found(3).await, hub.found(4).await), (0, 1));
 }
 

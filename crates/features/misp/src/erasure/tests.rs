@@ -65,7 +65,7 @@ impl Hub {
         let misp = Arc::new(MispGateway::open(&hub.context, contributions, hub.directory(), None, Vec::new()).unwrap());
         hub.mount(misp.clone());
         let stop = CancellationToken::new();
-        cresset_tasks::spawn(misp.clone().run(stop.clone()));
+        cresset_tasks::spawn(misp.clone().run_background_work(stop.clone()));
         let writer = hub.account(AccountKind::Person, &[TestPermission::Publishes, TestPermission::NeedToKnow]);
         let reader = hub.account_of(
             "CERT Beta",
@@ -93,14 +93,14 @@ impl Hub {
     /// Pulls the one event as a MISP server does, by MISP's own rules.
     async fn pull(&self, key: &str, held: &mut Option<Value>) -> String {
         let index = self.done(key, "/events/index", json!({ "minimal": 1, "published": 1 })).await;
-        let is_newer = |line: &&Value| held.as_ref().is_none_or(|held| misp::saved_at(held) < misp::saved_at(line));
+        let is_newer = |line: &&Value| held.as_ref().is_none_or(|held| misp::parse_saved_timestamp(held) < misp::parse_saved_timestamp(line));
         if let Some(line) = index.as_array().unwrap().iter().find(is_newer) {
             let target =
                 format!("/events/view/{}/deleted[]:0/deleted[]:1/excludeLocalTags:1", line["uuid"].as_str().unwrap());
             let event = misp::prepare_pulled_event(self.hub.get(key, &target).await.json()["Event"].take()).unwrap();
             match held {
                 Some(held) => assert!(misp::apply_edit(held, &event, Role::Sync)),
-                None => *held = Some(misp::add_event(event, Role::Sync).unwrap()),
+                None => *held = Some(misp::validate_and_sanitise_event(event, Role::Sync).unwrap()),
             }
         }
         // A server keeps the tags of a withdrawn version.
@@ -149,7 +149,7 @@ fn erase(subjects: &DataSubjectService, rest: RemainderAction) -> ErasureReport 
     let objects = found.objects.into_iter().map(|one| one.uuid).collect();
     let items = found.items.into_iter().collect();
     let request = SubjectEraseRequest { value: CANARY.into(), rest, reason: "request 7".into(), objects, items };
-    block_in_place(|| subjects.erase(&request, 1_001)).unwrap()
+    block_in_place(|| subjects.erase_or_correct_value(&request, 1_001)).unwrap()
 }
 
 async fn until(condition: impl Fn() -> bool) {
@@ -271,7 +271,7 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
         objects,
         items,
     };
-    assert!(block_in_place(|| subjects.erase(&careless, 1_001)).is_err());
+    assert!(block_in_place(|| subjects.erase_or_correct_value(&careless, 1_001)).is_err());
 
     let done = erase(&subjects, RemainderAction::Republish);
     assert_eq!(done.objects[0].republished, Some((uuid(10), FIRST + 2)));
@@ -309,7 +309,7 @@ async fn a_value_is_corrected_unless_that_would_release_more() {
         objects,
         items,
     };
-    let done = block_in_place(|| subjects.erase(&request, 1_001)).unwrap().objects.remove(0);
+    let done = block_in_place(|| subjects.erase_or_correct_value(&request, 1_001)).unwrap().objects.remove(0);
     assert!(
         done.obstacle.is_some_and(|why| why.contains("more widely")) && !done.withdrawn && done.destroyed.is_empty()
     );

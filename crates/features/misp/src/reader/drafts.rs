@@ -80,7 +80,7 @@ impl EventReader<'_> {
         }
 
         for event in events {
-            if let Some(version) = self.version_without_entry(event)? {
+            if let Some(version) = self.find_visible_version_without_entry(event)? {
                 own.insert(*event, version.0);
             }
         }
@@ -94,13 +94,13 @@ impl EventReader<'_> {
         // Clients may name an event by a number, so look up its UUID.
         let EventName::Uuid(event) = self.events.ids.resolve(name)? else { return Ok(()) };
         // Checked before locking too, so that nobody can lock another organisation's event.
-        if self.version_without_entry(&event)?.is_none() {
+        if self.find_visible_version_without_entry(&event)?.is_none() {
             return Ok(());
         }
 
         // Check again under the lock, since another request may have restored the record meanwhile.
         let Some(_lock) = self.contributions().try_lock(event) else { return Ok(()) };
-        let Some(version) = self.version_without_entry(&event)? else { return Ok(()) };
+        let Some(version) = self.find_visible_version_without_entry(&event)? else { return Ok(()) };
 
         // Write a minimal record: published, with no title, draft content or authors.
         self.contributions().queue.mark_published_and_destroy_document(Contribution {
@@ -122,8 +122,8 @@ impl EventReader<'_> {
         Ok(())
     }
 
-    fn version_without_entry(&self, event: &ObjectUuid) -> Result<Option<ObjectVersion>> {
-        match self.contributions().version_without_entry(event, &self.account.organisation.uuid)? {
+    fn find_visible_version_without_entry(&self, event: &ObjectUuid) -> Result<Option<ObjectVersion>> {
+        match self.contributions().find_owned_version_without_entry(event, &self.account.organisation.uuid)? {
             Some(version) if self.can_see(event)? => Ok(Some(version)),
             _ => Ok(None),
         }
@@ -143,7 +143,7 @@ impl EventReader<'_> {
             }
             None => None,
         };
-        Ok(self.attach_status_or_use_placeholder(entry, authorised.and_then(|authorised| self.render(authorised))))
+        Ok(self.attach_status_or_use_placeholder(entry, authorised.and_then(|authorised| self.register_ids_and_render(authorised))))
     }
 
     /// Like [`Self::open_draft`], for only some of its elements.
@@ -273,7 +273,7 @@ impl EventReader<'_> {
     pub(super) fn load_draft_index_entry(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
         let load = || self.contributions().load_draft_view(entry);
         let make =
-            |authorised: AuthorisedView| Some(DraftIndexEntry(self.render(authorised)?.to_index_entry()?.pack()));
+            |authorised: AuthorisedView| Some(DraftIndexEntry(self.register_ids_and_render(authorised)?.to_index_entry()?.pack()));
         let line =
             self.with_author_access_to_draft(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
         Ok(match line.and_then(|line| line.0.unpack()) {

@@ -89,7 +89,7 @@ impl MispEventService {
     }
 
     /// Runs `work` on a blocking thread, which keeps `caller`; `None` if it panicked. Its scans stop when this future is dropped.
-    pub async fn read_as_caller<T: Send + 'static>(
+    pub async fn run_as_caller<T: Send + 'static>(
         self: &Arc<Self>,
         caller: Caller,
         output: OutputTarget,
@@ -101,7 +101,7 @@ impl MispEventService {
         let waiting = Arc::downgrade(&request);
         let work = move || {
             let _permit = permit;
-            work(&events.reader(&caller, output, waiting))
+            work(&events.create_reader(&caller, output, waiting))
         };
         cresset_tasks::spawn_blocking(move || output.lane().run_at_lane_priority(work)).await.ok()
     }
@@ -114,7 +114,7 @@ impl MispEventService {
     /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::acquire_permit) while using it.
     ///
     /// The API has no step that opens TLP:RED, so each request of a cleared person asks for it.
-    pub(crate) fn reader<'a>(
+    pub(crate) fn create_reader<'a>(
         &'a self,
         account: &'a Account,
         output: OutputTarget,
@@ -146,7 +146,7 @@ impl MispEventService {
         first.iter_mut().zip(uuid.0).take(PORTABLE_PREFIX_BYTES).for_each(|(byte, own)| *byte = own);
 
         let mut found = None;
-        for stored in self.access.stored_ids(&ObjectUuid(first)).take(SAME_PREFIX_MAX) {
+        for stored in self.access.scan_stored_uuids_from(&ObjectUuid(first)).take(SAME_PREFIX_MAX) {
             let stored = stored?;
             if stored == *uuid {
                 return Ok(stored);
@@ -169,9 +169,9 @@ impl<'a> EventReader<'a> {
         Self { objects: self.objects.with_current_policy(), local_tags, ..self.clone() }
     }
 
-    /// A reader that ignores PAP; see [`Reader::without_pap`]. Its results must not be served.
+    /// A reader that ignores PAP; see [`Reader::ignoring_pap`]. Its results must not be served.
     pub(crate) fn without_pap(&self) -> Self {
-        Self { objects: self.objects.without_pap(), ..self.clone() }
+        Self { objects: self.objects.ignoring_pap(), ..self.clone() }
     }
 
     /// A copy of this reader for a MISP server, which redistributes what it receives.

@@ -375,7 +375,7 @@ impl EventReader<'_> {
         versions.retain(|handle| handle.object.version < newest.object.version);
         for handle in limit_to_replay_budget(&versions).iter().rev() {
             // Visibility cannot be evaluated for an erased version, so use the fetch record.
-            if self.objects.decide_uncached(handle)?.is_some() || self.was_fetched_before_withdrawal(handle)? {
+            if self.objects.decide_grant_uncached(handle)?.is_some() || self.was_fetched_before_withdrawal(handle)? {
                 return Ok(true);
             }
         }
@@ -384,7 +384,7 @@ impl EventReader<'_> {
 
     /// The visible part of a superseded version, and whether it comes with sharing groups.
     fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
-        Ok(self.objects.open_superseded(handle)?.and_then(|authorised| {
+        Ok(self.objects.open_version_unlogged(handle)?.and_then(|authorised| {
             let has_groups = self.may_see_sharing_groups(handle, authorised.grant());
             Some((self.render_authorised_view(authorised)?, has_groups))
         }))

@@ -155,7 +155,7 @@ mod tests {
                     lists.push(hub.get(key, "/feed/manifest.json").await.text());
                 }
             }
-            cresset_tasks::block_in_place(|| context.access.store_missing_extracts(&gateway.extracts())).unwrap();
+            cresset_tasks::block_in_place(|| context.access.store_missing_extracts(&gateway.extractors())).unwrap();
         }
         assert_eq!(rounds[0], rounds[1]);
         assert!(rounds[0].iter().all(|list| list.contains("Event 1")), "{:?}", rounds[0]);

@@ -68,7 +68,7 @@ impl ListedEvent<'_, '_> {
     }
 
     /// The event's sort key, for an order based on event fields.
-    pub(crate) fn sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
+    pub(crate) fn compute_sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
         match self
             .published_handle()
             .and_then(|handle| order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored))

@@ -105,7 +105,7 @@ impl EventReader<'_> {
         event: &ObjectUuid,
         (current, _): ServedCopyId,
     ) -> Result<OutlineRetention, StoreError> {
-        let withdrawn = self.withdrawn_versions(event)?;
+        let withdrawn = self.list_withdrawn_versions(event)?;
         let held = self.events.outlines.load_copy_ids(&self.account_copies_key(event))?;
         let held_versions = BTreeSet::from_iter(held.into_iter().map(|(version, _)| version));
         let newest_outdated = held_versions.into_iter().nth_back(EARLIER_OUTLINES_MAX);
@@ -128,7 +128,7 @@ impl EventReader<'_> {
     }
 
     /// An event's withdrawn versions. Pruned and expired ones look withdrawn too, but are left out: a feed has thousands.
-    fn withdrawn_versions(&self, event: &ObjectUuid) -> Result<BTreeSet<u64>, StoreError> {
+    fn list_withdrawn_versions(&self, event: &ObjectUuid) -> Result<BTreeSet<u64>, StoreError> {
         let versions = self.objects.list_version_handles(event)?;
         let last_pruned = self.objects.last_pruned_version(event)?;
         let withdrawn = versions.iter().filter(|handle| {

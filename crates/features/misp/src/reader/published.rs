@@ -64,17 +64,17 @@ impl<'a> EventReader<'a> {
         if !self.is_served_as_event(handle)? {
             return Ok(None);
         }
-        let Some(authorised) = self.open(handle)? else { return Ok(None) };
+        let Some(authorised) = self.open_with_element_filter(handle)? else { return Ok(None) };
         let related = if self.adds_related { Some(self.find_related_to_view(&authorised)?) } else { None };
 
-        let mut event = self.render(authorised);
+        let mut event = self.register_ids_and_render(authorised);
         if let (Some(EventView::Small(event)), Some(mut related)) = (&mut event, related) {
-            related.add_to(event);
+            related.move_into_event(event);
         }
         Ok(event.map(|event| event.with_local_tags(self.local_tags_of(&handle.object.uuid))))
     }
 
-    fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+    fn open_with_element_filter(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         match &self.element_filter {
             // A conversion draws on the whole object, and the event's own UUID selects all its attributes.
             Some(terms) if !is_converted(handle) && !terms.contains(&SearchTerm::Element(handle.object.uuid)) => {
@@ -97,7 +97,7 @@ impl<'a> EventReader<'a> {
     }
 
     pub(crate) fn anchoring_summary(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
-        self.events.access.anchoring_summary(handle)
+        self.events.access.load_anchoring_summary(handle)
     }
 
     /// [`Reader::find_with_matcher`](cresset_hub::access::Reader::find_with_matcher) on events as they are served.
@@ -112,7 +112,7 @@ impl<'a> EventReader<'a> {
             let is_served = self.is_in_scope(&handle.object.uuid) && self.is_served_as_event(&handle)?;
             let event = match is_served {
                 true if authorised.is_partial() && is_converted(&handle) => self.load_content(&handle)?,
-                true => self.render(authorised),
+                true => self.register_ids_and_render(authorised),
                 false => None,
             };
             Ok(event.map(|event| match_event(&handle, &event, matcher)).unwrap_or_default())
@@ -149,7 +149,7 @@ impl<'a> EventReader<'a> {
         }
 
         let Some(grant) = self.decide_visibility(handle)?.grant() else { return Ok(None) };
-        let creator = match self.objects.describe(handle, &grant)?.creator {
+        let creator = match self.objects.describe_and_log_red_read(handle, &grant)?.creator {
             Some(("", None)) => member_organisation(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
             // Skip names such as `42`: the summary does not say if that was a string, and a JSON number is not a valid name.
             Some((name, Some(uuid))) if !name.is_empty() && name.parse::<f64>().is_err() => {
@@ -163,7 +163,7 @@ impl<'a> EventReader<'a> {
         Ok(Some(IndexEntry::outline(event, self.events.ids.get_or_assign_id(event), handle.object.version, &creator)))
     }
 
-    pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
+    pub(super) fn register_ids_and_render(&self, authorised: AuthorisedView) -> Option<EventView> {
         let units = authorised.view().units();
         if self.is_brief {
             let own =
@@ -177,7 +177,7 @@ impl<'a> EventReader<'a> {
         self.render_authorised_view(authorised)
     }
 
-    /// Like [`Self::render`], without assigning numeric ids to a MISP event: for superseded versions, which are
+    /// Like [`Self::register_ids_and_render`], without assigning numeric ids to a MISP event: for superseded versions, which are
     /// only compared, and for events whose ids are registered already.
     pub(super) fn render_authorised_view(&self, authorised: AuthorisedView) -> Option<EventView> {
         if is_converted(authorised.handle()) {

@@ -41,7 +41,7 @@ impl EventReader<'_> {
         let reader = self.with_other_formats();
         let handle = if matches!(event, EventView::Small(_)) { reader.current_handle(event.uuid())? } else { None };
         // Exclude TLP:RED, so that reopening the event does not add a second access log entry.
-        let shown = handle.map_or(Ok(None), |handle| reader.objects.for_related_objects().open(&handle))?;
+        let shown = handle.map_or(Ok(None), |handle| reader.objects.without_red_or_authorship().open(&handle))?;
         shown.map_or_else(|| Ok(RelatedEvents::default()), |shown| self.find_related_to_view(&shown))
     }
 
@@ -52,11 +52,11 @@ impl EventReader<'_> {
         }
 
         // Authorship of this event must not grant extra access to related events.
-        let objects = self.objects.with_all_formats().for_related_objects();
+        let objects = self.objects.with_all_formats().without_red_or_authorship();
         let reader = Self { objects, adds_related: false, ..self.clone() };
 
         // As in MISP, only values correlate.
-        for hit in reader.objects.find_related(shown, &self.events.benign.current_guard())?.hits {
+        for hit in reader.objects.find_related(shown, &self.events.benign.get_or_rebuild_guard())?.hits {
             let handle = &hit.object.handle;
             let line = if reader.is_in_scope(&handle.object.uuid) { reader.load_index_entry(handle)? } else { None };
             let Some(line) = line else { continue };
@@ -69,7 +69,7 @@ impl EventReader<'_> {
 
 impl RelatedEvents {
     /// Appends these events to any that the author's server listed in `RelatedEvent`.
-    pub(crate) fn add_to(&mut self, event: &mut ServedEvent) {
+    pub(crate) fn move_into_event(&mut self, event: &mut ServedEvent) {
         if self.0.is_empty() {
             return;
         }

@@ -76,8 +76,8 @@ impl EventReader<'_> {
     }
 
     /// The events that have sightings, including hidden ones. Events with a draft come first, as in every list.
-    pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
-        let mut sighted = BTreeSet::from_iter(self.events.sightings.sighted_objects()?);
+    pub(crate) fn list_sighted_events(&self) -> Result<Vec<ObjectUuid>> {
+        let mut sighted = BTreeSet::from_iter(self.events.sightings.list_sighted_objects()?);
         let drafts = self.refresh_and_list_own_drafts(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
         let drafts: Vec<_> = drafts.filter(|event| sighted.remove(event)).collect();
         Ok(drafts.into_iter().chain(sighted).collect())

@@ -116,7 +116,7 @@ impl EventReader<'_> {
         let reader = self.for_kind_of_event(uuids.start());
         for handle in reader.scan_current_versions(&Query { uuids, ..Query::default() }) {
             let handle = handle?;
-            let Some((event, grant)) = reader.annotated_event(&handle)? else { continue };
+            let Some((event, grant)) = reader.find_annotated_event_and_grant(&handle)? else { continue };
 
             let uuid_bits = handle.object.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last));
             let digest = (uuid_bits ^ grant.digest()).wrapping_add(handle.object.version.0);
@@ -128,7 +128,7 @@ impl EventReader<'_> {
     }
 
     /// The event that a visible annotation event refers to, and the account's read permission for the annotation event.
-    fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
+    fn find_annotated_event_and_grant(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
         let about = self.load_index_entry(handle)?.and_then(|line| line.annotated_event());
         Ok(about.zip(self.decide_visibility(handle)?.grant()))
     }
@@ -159,7 +159,7 @@ impl EventReader<'_> {
         for holder in holders {
             let reader = self.for_kind_of_event(&holder);
             if let Some(handle) = reader.current_handle(&holder)?
-                && let Some((event, _)) = reader.annotated_event(&handle)?
+                && let Some((event, _)) = reader.find_annotated_event_and_grant(&handle)?
                 && let Some(changed) = &mut changed
             {
                 changed.insert(event);
@@ -168,10 +168,10 @@ impl EventReader<'_> {
         Ok((checkpoint, changed))
     }
 
-    /// See [`Reader::unavailability_reason`](cresset_hub::access::Reader::unavailability_reason). An event that was withdrawn as an error or has expired is
+    /// See [`Reader::find_unavailability_reason`](cresset_hub::access::Reader::find_unavailability_reason). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
-    pub(crate) fn unavailability_reason(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
-        let reason = self.objects.unavailability_reason(event)?;
+    pub(crate) fn classify_unavailability(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
+        let reason = self.objects.find_unavailability_reason(event)?;
         if let (None, Some(handle)) = (reason, self.current_handle(event)?) {
             // Policy shows it, but it has no indicator left, or its format is not served any more.
             let is_hidden = matches!(self.decide_visibility(&handle)?, Visibility::Hidden);

@@ -214,7 +214,7 @@ impl EventReader<'_> {
         let Some(LastFetch { state, .. }) = previous else { return Ok(false) };
         let fetched = superseded.iter().find(|handle| !handle.is_withdrawn && handle.object.version.0 == state.version);
         let Some(fetched) = fetched else { return Ok(false) };
-        Ok(self.objects.decide_uncached(fetched)?.as_ref().map(ReadGrant::digest) != state.view)
+        Ok(self.objects.decide_grant_uncached(fetched)?.as_ref().map(ReadGrant::digest) != state.view)
     }
 
     /// The account's last fetch of an event. Falls back to the `fetched` versions if there is no record.

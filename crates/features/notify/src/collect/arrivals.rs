@@ -20,7 +20,7 @@ const HIDDEN_MAX: usize = 200;
 const HIDDEN_AGE_MAX_S: u64 = 3_600;
 
 /// Handles one page of the feed; returns whether there are more.
-pub(super) fn collect_arrivals(channel: &Channel) -> Result<bool, ServiceError> {
+pub(super) fn enqueue_arrival_notices(channel: &Channel) -> Result<bool, ServiceError> {
     let config = &channel.config;
     let wants_alerts = config.is_subscribed_to(NotificationTopic::Alerts) || config.sends_early_warnings();
     if !wants_alerts && !config.is_subscribed_to(NotificationTopic::Requests) {

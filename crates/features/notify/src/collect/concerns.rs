@@ -34,7 +34,7 @@ struct DigestRound<'a> {
 }
 
 /// Collects the changes since the last round, once the digest interval has passed. Returns whether more changes remain.
-pub(super) fn collect_digests(channel: &Channel) -> Result<bool, ServiceError> {
+pub(super) fn enqueue_digests_if_due(channel: &Channel) -> Result<bool, ServiceError> {
     let config = &channel.config;
     let outbox = &channel.outbox;
     let now = channel.sources.hub.now().0;
@@ -48,14 +48,14 @@ pub(super) fn collect_digests(channel: &Channel) -> Result<bool, ServiceError> {
     if is_early || outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
-    run_digest_round(channel, now)
+    build_and_enqueue_digests(channel, now)
 }
 
 /// Queues one summary (digest) for each account that has news. Returns whether more changes remain.
 ///
 /// News is a report or a vulnerability that names one of the account's assets. An embargo hides content until a
 /// set time, so such objects are remembered, and looked at again when it ends.
-fn run_digest_round(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
+fn build_and_enqueue_digests(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
     let embargoed_before: BTreeMap<String, PendingEmbargo<String>> =
         channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut round = DigestRound {
@@ -104,7 +104,7 @@ impl<'a> DigestRound<'a> {
         for (id, embargo) in embargoes.iter().filter(|(_, embargo)| embargo.ends <= now) {
             self.embargoed.remove(id);
             let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
-            if let Some(live) = self.channel.sources.access.live_version(&uuid)? {
+            if let Some(live) = self.channel.sources.access.load_live_version(&uuid)? {
                 self.add_version(&live.handle, embargo.told.clone())?;
             }
         }
@@ -167,7 +167,7 @@ impl<'a> DigestRound<'a> {
                 self.pairs += 1;
             }
         }
-        if let Some(end) = sources.access.live_version(&uuid)?.and_then(|live| live.embargo_ends) {
+        if let Some(end) = sources.access.load_live_version(&uuid)?.and_then(|live| live.embargo_ends) {
             self.embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: end.0, told: notified });
         }
         Ok(())

@@ -75,7 +75,7 @@ impl<'a> FeedPage<'a> {
 fn select_new_versions(channel: &Channel, page: ChangePage) -> Result<Vec<ObjectHandle>, ServiceError> {
     let mut handles = Vec::new();
     for (_, handle) in page.into_stored_versions() {
-        if channel.sources.access.first_release_time(&handle)?.is_none() {
+        if channel.sources.access.load_history_release_time(&handle)?.is_none() {
             handles.push(handle);
         }
     }

@@ -34,8 +34,8 @@ pub(crate) async fn run_collectors(slot: &ChannelSlot, stop: &CancellationToken)
 async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
     tasks.spawn_boxed(watch_arrivals(channel.clone()));
-    tasks.spawn_boxed(poll_change_feed(channel.clone(), watched::collect_watched_objects));
-    tasks.spawn_boxed(poll_change_feed(channel.clone(), concerns::collect_digests));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), watched::enqueue_watch_notices));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), concerns::enqueue_digests_if_due));
     tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
         tasks.spawn_boxed(poll_conditions(channel.clone(), topic));
@@ -65,7 +65,7 @@ async fn watch_arrivals(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     loop {
         changes.mark_unchanged();
-        if !run_collector_step(&channel, arrivals::collect_arrivals).await {
+        if !run_collector_step(&channel, arrivals::enqueue_arrival_notices).await {
             // The watch cannot close, because its sender lives as long as the notification channel.
             let _ = timeout(FEED_PERIOD, changes.changed()).await;
         }
@@ -85,7 +85,7 @@ async fn poll_overdue_alerts(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     while channel.config.is_subscribed_to(NotificationTopic::Overdue) {
         changes.mark_unchanged();
-        run_collector_step(&channel, |channel| states::collect_overdue_alerts(channel).map(|()| false)).await;
+        run_collector_step(&channel, |channel| states::enqueue_newly_overdue_alerts(channel).map(|()| false)).await;
         // Each check scans all alerts, so coalesce bursts of changes.
         sleep(FEED_PERIOD).await;
         let _ = timeout(channel.sources.state_period, changes.changed()).await;
@@ -94,7 +94,7 @@ async fn poll_overdue_alerts(channel: Arc<Channel>) {
 
 async fn poll_conditions(channel: Arc<Channel>, topic: NotificationTopic) {
     while channel.config.is_subscribed_to(topic) {
-        run_collector_step(&channel, |channel| states::collect_conditions(channel, topic).map(|()| false)).await;
+        run_collector_step(&channel, |channel| states::enqueue_due_conditions(channel, topic).map(|()| false)).await;
         sleep(channel.sources.state_period).await;
     }
 }

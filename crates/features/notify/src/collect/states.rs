@@ -18,8 +18,8 @@ struct ConditionState {
     is_reported: bool,
 }
 
-pub(super) fn collect_overdue_alerts(channel: &Channel) -> Result<(), ServiceError> {
-    let mut escalations = channel.sources.alerts.list_escalations(&channel.sources.listing_reader())?;
+pub(super) fn enqueue_newly_overdue_alerts(channel: &Channel) -> Result<(), ServiceError> {
+    let mut escalations = channel.sources.alerts.list_escalations(&channel.sources.create_listing_reader_with_red())?;
     escalations.retain(|one| one.entry.alert.as_ref().is_none_or(|alert| channel.config.matches_alert(alert)));
     let current: BTreeSet<_> = escalations.into_iter().map(|one| (one.entry.acknowledge_by, one.entry.id)).collect();
 
@@ -38,7 +38,7 @@ pub(super) fn collect_overdue_alerts(channel: &Channel) -> Result<(), ServiceErr
 }
 
 /// Combines conditions that become due together, so that a network outage causes one mail and not one per peer.
-pub(super) fn collect_conditions(channel: &Channel, topic: NotificationTopic) -> Result<(), ServiceError> {
+pub(super) fn enqueue_due_conditions(channel: &Channel, topic: NotificationTopic) -> Result<(), ServiceError> {
     let name = format!("state/{topic}");
     let now = channel.sources.hub.now().0;
     let before: BTreeMap<String, ConditionState> = channel.outbox.load_state(&name)?.unwrap_or_default();

@@ -25,7 +25,7 @@ const BACKLOG_MAX: u64 = 10_000;
 ///
 /// A channel is a mail or webhook destination with a watch list of values. Objects under an embargo, which hides
 /// content until a set time, are remembered for a later check.
-pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, ServiceError> {
+pub(super) fn enqueue_watch_notices(channel: &Channel) -> Result<bool, ServiceError> {
     // If the channel has unsubscribed, forget its position, so that subscribing again does not report the gap.
     if !channel.config.is_subscribed_to(NotificationTopic::Watch) {
         delete_topic_state(channel, EMBARGOED)?;
@@ -43,7 +43,7 @@ pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, Service
     let embargoed_before: BTreeMap<String, PendingEmbargo<usize>> =
         channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut embargoed = embargoed_before.clone();
-    let objects = find_objects_to_report(sources, &page.stored, &mut embargoed)?;
+    let objects = find_matches_and_track_embargoes(sources, &page.stored, &mut embargoed)?;
 
     // Store the notices together with the new feed position and the pending embargoes.
     let items = objects.chunks(OBJECTS_PER_NOTICE).map(|chunk| OutboxItem::Watched { objects: chunk.to_vec() });
@@ -55,14 +55,14 @@ pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, Service
 }
 
 /// Lists, each once, the objects that add a watched value: among `stored`, and among those whose embargo has ended.
-fn find_objects_to_report(
+fn find_matches_and_track_embargoes(
     sources: &ChannelSources,
     stored: &[ObjectHandle],
     embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
 ) -> Result<Vec<String>, ServiceError> {
     let mut handles = select_candidates(sources, stored)?;
     let reader = sources.reader_without_red();
-    handles.extend(find_ended_embargoes(&reader, embargoed, sources.hub.now().0)?);
+    handles.extend(resolve_or_drop_ended_embargoes(&reader, embargoed, sources.hub.now().0)?);
 
     let mut objects = Vec::new();
     for handle in &handles {
@@ -75,7 +75,7 @@ fn find_objects_to_report(
 }
 
 /// Looks up the objects whose embargo has ended, which the feed does not report. Forgets those that are gone.
-fn find_ended_embargoes(
+fn resolve_or_drop_ended_embargoes(
     reader: &Reader<'_>,
     embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
     now: u64,
@@ -123,7 +123,7 @@ fn detect_or_defer_watched_value(
     let uuid = &handle.object.uuid;
 
     // Check the embargo first, so that one that ends during the read is not missed.
-    let embargo_end = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
+    let embargo_end = sources.access.load_live_version(uuid)?.and_then(|live| live.embargo_ends);
     let found = find_watched_in_version(sources, reader, handle)?;
 
     // While an embargo lasts, record the values visible so far (`told`). Both arms return the previous record.
@@ -142,11 +142,11 @@ fn detect_or_defer_watched_value(
         return Ok(!found.is_subset(&earlier_embargo.told));
     }
 
-    has_more_than_previous_version(sources, reader, handle, &found)
+    has_new_watched_values(sources, reader, handle, &found)
 }
 
 /// Whether the version before `handle` lacks any of the watched values in `found`. True if there is none.
-fn has_more_than_previous_version(
+fn has_new_watched_values(
     sources: &ChannelSources,
     reader: &Reader<'_>,
     handle: &ObjectHandle,
@@ -164,6 +164,6 @@ fn find_watched_in_version(
     reader: &Reader<'_>,
     handle: &ObjectHandle,
 ) -> Result<BTreeSet<usize>, ServiceError> {
-    let object = reader.open_superseded(handle)?;
+    let object = reader.open_version_unlogged(handle)?;
     Ok(object.map(|object| sources.find_watched_positions(&object)).unwrap_or_default())
 }

@@ -18,7 +18,7 @@ pub(super) fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &Al
 
     // Above the channel's TLP ceiling, the notice only says that something has arrived.
     let mut notice = new_alert_notice(hub, topic, entry, kind);
-    match content_within_ceiling(config, entry) {
+    match get_alert_if_tlp_allows(config, entry) {
         Some(alert) => {
             notice.heading =
                 format!("{kind} from {}, severity {}", country_or_placeholder(&entry.from), alert.severity);
@@ -61,7 +61,7 @@ pub(super) fn compose_overdue_notice(config: &ChannelConfig, hub: &str, escalati
     let entry = &escalation.entry;
     let mut notice = new_alert_notice(hub, NotificationTopic::Overdue, entry, "Alert not acknowledged in time");
 
-    match content_within_ceiling(config, entry) {
+    match get_alert_if_tlp_allows(config, entry) {
         Some(alert) => add_overdue_details(&mut notice, config, escalation, alert),
         None => notice.mark_content_withheld(),
     }
@@ -117,7 +117,7 @@ fn new_alert_notice(hub: &str, topic: NotificationTopic, entry: &AlertEntry, hea
     notice
 }
 
-fn content_within_ceiling<'a>(config: &ChannelConfig, entry: &'a AlertEntry) -> Option<&'a Alert> {
+fn get_alert_if_tlp_allows<'a>(config: &ChannelConfig, entry: &'a AlertEntry) -> Option<&'a Alert> {
     entry.alert.as_ref().filter(|alert| entry.tlp.max(alert.tlp) <= config.ceiling)
 }
 

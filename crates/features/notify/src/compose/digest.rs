@@ -74,7 +74,7 @@ fn compose_asset_match_notice(
     // mentioned by id only.
     let items = load_items(sources, account, objects)?;
     let exploited = sources.concerns.list_exploited_by_cve(account, objects)?;
-    let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.label() <= config.ceiling).collect();
+    let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.parse_tlp_or_red() <= config.ceiling).collect();
 
     let Some(tlp) = choose_notice_tlp(&items, !exploited.is_empty(), config.ceiling) else { return Ok(None) };
     let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp, format_heading(items.len()));
@@ -103,7 +103,7 @@ fn compose_asset_match_notice(
 /// Chooses the label of a notice: the strictest of what it carries or, if it carries nothing, of what it withholds.
 /// Returns `None` if there is nothing to report.
 fn choose_notice_tlp(items: &[ConcernItem], has_exploited: bool, ceiling: Tlp) -> Option<Tlp> {
-    let labels = items.iter().map(|item| item.object.label());
+    let labels = items.iter().map(|item| item.object.parse_tlp_or_red());
     let content_tlp = match labels.clone().filter(|label| *label <= ceiling).max() {
         Some(carried) => carried,
         // Exploited vulnerabilities come from public lists.
@@ -143,7 +143,7 @@ fn format_heading(reports: usize) -> String {
 fn format_item(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp) -> String {
     let exercise = if reasons.iter().all(|reason| reason.exercise) { ", EXERCISE" } else { "" };
     let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
-    if object.label() > ceiling {
+    if object.parse_tlp_or_red() > ceiling {
         return format!("{name}: this channel does not carry its content");
     }
 

@@ -36,7 +36,7 @@ pub(crate) fn compose_notice(
 
         // An alert was not acknowledged in time. Report it only if that is still so.
         OutboxItem::Overdue { id } => {
-            let escalations = sources.alerts.list_escalations(&sources.listing_reader())?;
+            let escalations = sources.alerts.list_escalations(&sources.create_listing_reader_with_red())?;
             let escalation = escalations.iter().find(|escalation| escalation.entry.id == *id);
             Ok(escalation.map(|escalation| alert::compose_overdue_notice(config, &hub, escalation)))
         }
@@ -57,7 +57,7 @@ pub(crate) fn compose_notice(
 
         // States that need an operator, such as waiting reviews. Report only those that still hold.
         OutboxItem::Conditions { topic, keys } => {
-            let texts = describe_lasting_conditions(sources, *topic, keys)?;
+            let texts = describe_unresolved_conditions(sources, *topic, keys)?;
             if texts.is_empty() {
                 return Ok(None);
             }
@@ -68,7 +68,7 @@ pub(crate) fn compose_notice(
 }
 
 /// Describes the queued conditions that still hold.
-fn describe_lasting_conditions(
+fn describe_unresolved_conditions(
     sources: &ChannelSources,
     topic: NotificationTopic,
     keys: &[String],

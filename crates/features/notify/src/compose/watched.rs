@@ -61,7 +61,7 @@ fn describe_object(
     }
 
     // Any other is listed with its title and the values that matched.
-    let title = reader.describe(object.handle(), object.grant())?.title.unwrap_or_default();
+    let title = reader.describe_and_log_red_read(object.handle(), object.grant())?.title.unwrap_or_default();
     let line = format!("{object_line}: {}\n    matches {}", sanitise_text(title), sanitise_text(&values.join(", ")));
     let content = json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values });
     Ok(Some(WatchedObject { tlp, is_exercise, line, content: Some(content) }))

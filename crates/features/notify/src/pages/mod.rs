@@ -11,7 +11,7 @@ use axum::routing::get;
 use cresset_alerts::{SECTORS, Severity};
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::AccountId;
-use cresset_ui::text::{self, sector_name};
+use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, render_with_status};
 
 use crate::channel::ChannelStatus;
@@ -60,17 +60,17 @@ type Service = State<Arc<Notifier>>;
 
 pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new()
-        .route("/subscriptions", get(handle_list))
-        .route("/subscriptions/{name}", get(handle_show).post(handle_channel_form))
+        .route("/subscriptions", get(show_channel_list))
+        .route("/subscriptions/{name}", get(show_channel_page).post(handle_channel_form))
         .with_state(notifier)
 }
 
-async fn handle_list(State(notifier): Service, viewer: Viewer) -> PageResult {
+async fn show_channel_list(State(notifier): Service, viewer: Viewer) -> PageResult {
     let channels = notifier.status().into_iter().map(|status| ChannelRow::new(status, &viewer)).collect();
     render(&ListPage { page: viewer.new_page(SUBSCRIPTIONS, "Subscriptions"), channels })
 }
 
-async fn handle_show(
+async fn show_channel_page(
     State(notifier): Service,
     viewer: Viewer,
     Path(name): Path<String>,
@@ -105,7 +105,7 @@ async fn handle_channel_form(
     let new_subscription = match action.as_str() {
         "save" => Some(parse_subscription(&mut fields)),
         "reset" => None,
-        "test" => return handle_test(&notifier, &viewer, &name, page).await,
+        "test" => return send_test_and_show_result(&notifier, &viewer, &name, page).await,
         _ => return Err(PageError::bad_request("Choose whether to save, reset or test the subscription.")),
     };
 
@@ -129,7 +129,7 @@ async fn handle_channel_form(
 }
 
 /// Sends a test message, and shows the page with the error if it is not accepted.
-async fn handle_test(notifier: &Notifier, viewer: &Viewer, name: &str, mut page: ChannelPage) -> PageResult {
+async fn send_test_and_show_result(notifier: &Notifier, viewer: &Viewer, name: &str, mut page: ChannelPage) -> PageResult {
     let status = notifier.send_test_message(name).await?;
     let Some(error) = status.target.error.clone() else { return redirect_with_confirmation(name, "test") };
 
@@ -178,7 +178,7 @@ fn topic_name(topic: NotificationTopic) -> String {
         NotificationTopic::Reviews => "Overdue reviews".to_owned(),
         NotificationTopic::Expiry => "Expiring keys and certificates".to_owned(),
         NotificationTopic::Peers => "Disconnected hubs".to_owned(),
-        other => text::label(other),
+        other => text::humanise_identifier(other),
     }
 }
 
@@ -188,7 +188,7 @@ impl ChannelPage {
         let channel = ChannelRow::new(status.ok_or_else(PageError::not_found)?, viewer);
         let subscription = notifier.subscription(name)?;
         let topics = NotificationTopic::ADJUSTABLE.into_iter().filter(|topic| *topic != NotificationTopic::Watch);
-        let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity)));
+        let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::humanise_identifier(severity)));
 
         Ok(Self {
             page: viewer.new_page(SUBSCRIPTIONS, name),
@@ -199,7 +199,7 @@ impl ChannelPage {
             done: "",
             topics: topics.map(|topic| (topic.to_string(), topic_name(topic))).collect(),
             severities: std::iter::once((String::new(), "Any".to_owned())).chain(severities).collect(),
-            sectors: SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect(),
+            sectors: SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))).collect(),
         })
     }
 }
@@ -212,8 +212,8 @@ impl ChannelRow {
             (None, None) => (StatusTone::Idle, "Not used yet"),
         };
 
-        let severity = status.severity.map(|severity| format!("{} and above", text::label(severity)));
-        let sectors = status.sectors.iter().map(sector_name);
+        let severity = status.severity.map(|severity| format!("{} and above", text::humanise_identifier(severity)));
+        let sectors = status.sectors.iter().map(humanise_sector_name);
         let accounts = viewer.context().accounts.snapshot();
         let changer = status.changed.as_ref().and_then(|change| accounts.get(&AccountId::parse(&change.account)?));
 

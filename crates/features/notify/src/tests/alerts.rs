@@ -36,7 +36,7 @@ async fn filters_choose_alerts_and_a_reported_one_is_followed_to_its_end() {
     let id = running.send(AlertForm { sectors: vec!["energy".into()], ..alert("grid", "green") }).await;
     receiver.accepted(1).await;
     let milder = UpdateForm { severity: "low".into(), note: "contained".into(), ..UpdateForm::default() };
-    running.alerts.update(&AlertAuthor::operator(), id, milder).await.unwrap();
+    running.alerts.send_update(&AlertAuthor::operator(), id, milder).await.unwrap();
     receiver.accepted(2).await;
     running.alerts.send_all_clear(&AlertAuthor::operator(), id, "over".into()).await.unwrap();
     let bodies = receiver.accepted(3).await;
@@ -103,7 +103,7 @@ async fn a_hanging_channel_and_a_rejected_message_delay_no_other() {
     running.send(alert("second", "green")).await;
     assert_eq!(titles(&picky.accepted(1).await), ["second"]);
     assert!(running.until(|target| target.backlog == 1).await.error.unwrap().to_string().contains("400"));
-    eventually(|| (running.notifier.targets()[1].backlog == 2).then_some(())).await;
+    eventually(|| (running.notifier.connector_statuses()[1].backlog == 2).then_some(())).await;
     running.stop().await;
 }
 
@@ -125,7 +125,7 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
         (&warning.id.as_str().into(), &warning.id.as_str().into())
     );
     assert!(text(&full).contains("Outage in three countries") && !empty.to_string().contains("Outage"));
-    eventually(|| running.notifier.targets().iter().all(|target| target.backlog == 0).then_some(())).await;
+    eventually(|| running.notifier.connector_statuses().iter().all(|target| target.backlog == 0).then_some(())).await;
 
     let factory = crate::sources::ChannelSourcesFactory {
         context: hub.context.clone(),

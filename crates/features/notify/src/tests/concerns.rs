@@ -14,7 +14,7 @@ fn constituent(hub: &TestGateway, name: &str, rights: &[TestPermission]) -> Stri
     hub.account_of(name, AccountKind::Constituent, rights);
     hub.set_assets(name, &[&format!("{name}.example")]);
     let id = hub.context.accounts.snapshot().all().find(|account| account.organisation.name == name).unwrap().id;
-    hub.context.accounts.change(&id, |account| account.email = Some(format!("soc@{name}.example"))).unwrap();
+    hub.context.accounts.update_account(&id, |account| account.email = Some(format!("soc@{name}.example"))).unwrap();
     id.to_string()
 }
 
@@ -39,10 +39,10 @@ async fn each_constituent_is_mailed_its_own_news_once() {
     constituent(&hub, "rail", &[]);
     let settings = format!(
         "[[notify]]\nname = 'all'\nsubscribe = ['concerns']\nto = ['duty@cert.example']\n{}",
-        server.notify_settings()
+        server.format_notification_config()
     );
     let mails = async |count: usize| {
-        let mut mails = eventually(|| Some(server.messages()).filter(|mails| mails.len() >= count)).await;
+        let mut mails = eventually(|| Some(server.read_received_messages()).filter(|mails| mails.len() >= count)).await;
         mails.sort_by_key(|mail| mail["to"][0].to_string());
         mails
     };

@@ -17,7 +17,7 @@ fn channel(name: &str, settings: &str, to: &str) -> String {
 }
 
 async fn messages(server: &SmtpServer, count: usize) -> Vec<Value> {
-    eventually(|| Some(server.messages()).filter(|messages| messages.len() >= count)).await
+    eventually(|| Some(server.read_received_messages()).filter(|messages| messages.len() >= count)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,7 +25,7 @@ async fn mail_arrives_as_plain_text_and_waits_through_an_outage() {
     let directory = tempfile::tempdir().unwrap();
     let Some(mut server) = server(&directory, "starttls") else { return };
     let hub = TestGateway::start().await;
-    let running = Running::start(&hub.context, &channel("duty", &server.notify_settings(), "'duty@cert.example'"));
+    let running = Running::start(&hub.context, &channel("duty", &server.format_notification_config(), "'duty@cert.example'"));
     let description = "See https://evil.example/a\n.\nQUIT\nBcc: other@cert.example".into();
     running.send(AlertForm { description, ..alert("Tõrge =?utf-8?q?=0D=0ABcc:_x?=", "green") }).await;
     let mail = messages(&server, 1).await.remove(0);
@@ -42,9 +42,9 @@ async fn mail_arrives_as_plain_text_and_waits_through_an_outage() {
     running.send(alert("during the outage", "green")).await;
     let target = running.until(|target| target.error.is_some()).await;
     assert!(target.backlog == 1 && target.error.unwrap().to_string().starts_with("connecting to 127.0.0.1:"));
-    server.resume();
+    server.spawn_process();
     running.until(|target| target.backlog == 0 && target.error.is_none()).await;
-    let all = server.messages();
+    let all = server.read_received_messages();
     assert!(all.len() == 2 && all[1]["body"].as_str().unwrap().contains("during the outage"), "{all:?}");
     running.stop().await;
 }
@@ -54,7 +54,7 @@ async fn an_unknown_mailbox_keeps_mail_from_nobody_else() {
     let directory = tempfile::tempdir().unwrap();
     let Some(server) = server(&directory, "tls") else { return };
     let hub = TestGateway::start().await;
-    let start = |to| Running::start(&hub.context, &channel("duty", &server.notify_settings(), to));
+    let start = |to| Running::start(&hub.context, &channel("duty", &server.format_notification_config(), to));
     let running = start("'unknown@cert.example', 'duty@cert.example'");
     running.send(alert("first", "green")).await;
     let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
@@ -63,7 +63,7 @@ async fn an_unknown_mailbox_keeps_mail_from_nobody_else() {
 
     let running = start("'corrected@cert.example', 'duty@cert.example'");
     running.until(|target| target.backlog == 0).await;
-    let recipients: Vec<Value> = server.messages().iter().map(|mail| mail["to"][0].clone()).collect();
+    let recipients: Vec<Value> = server.read_received_messages().iter().map(|mail| mail["to"][0].clone()).collect();
     assert_eq!(recipients, ["duty@cert.example", "corrected@cert.example"]);
     running.stop().await;
 }
@@ -74,15 +74,15 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
     let Some((plain, secure)) = server(&directory, "none").zip(server(&directory, "starttls")) else { return };
     let hub = TestGateway::start().await;
     let channels = [
-        ("plain", plain.notify_settings(), None),
-        ("downgraded", plain.notify_settings().replace("tls = \"none\"", ""), Some("STARTTLS is not supported")),
+        ("plain", plain.format_notification_config(), None),
+        ("downgraded", plain.format_notification_config().replace("tls = \"none\"", ""), Some("STARTTLS is not supported")),
         (
             "untrusted",
-            secure.notify_settings().replace("starttls/ca.pem", "none/ca.pem"),
+            secure.format_notification_config().replace("starttls/ca.pem", "none/ca.pem"),
             Some("invalid peer certificate"),
         ),
-        ("stranger", secure.notify_settings().replace("user = \"hub\"", "user = \"other\""), Some("signing in at")),
-        ("unlisted", secure.notify_settings().replace("networks =", "#"), Some("`networks`")),
+        ("stranger", secure.format_notification_config().replace("user = \"hub\"", "user = \"other\""), Some("signing in at")),
+        ("unlisted", secure.format_notification_config().replace("networks =", "#"), Some("`networks`")),
     ];
     let settings: String = channels.iter().map(|(name, keys, _)| channel(name, keys, "'duty@cert.example'")).collect();
     let running = Running::start(&hub.context, &settings);
@@ -92,7 +92,7 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
         let text = error.unwrap_or_default().to_string();
         assert!(text.contains(expected.unwrap_or_default()), "{name}: {text}");
     }
-    assert_eq!((plain.messages().len(), secure.messages().len()), (1, 0));
+    assert_eq!((plain.read_received_messages().len(), secure.read_received_messages().len()), (1, 0));
     running.stop().await;
 }
 
@@ -114,16 +114,16 @@ async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
         ] {
             std::fs::copy(file(from), file(to)).unwrap();
         }
-        server.resume();
+        server.spawn_process();
         let known = format!(
             "{}certificate = {:?}\nkey = {:?}\n",
-            server.notify_settings(),
+            server.format_notification_config(),
             file("client.pem"),
             file("client.key")
         );
         let channels = [
             ("pinned", known.clone()),
-            ("anonymous", server.notify_settings()),
+            ("anonymous", server.format_notification_config()),
             ("other", known.replace("ca.pem", "client.pem")),
         ];
         let settings: String = channels.iter().map(|(name, keys)| channel(name, keys, "'duty@cert.example'")).collect();
@@ -132,7 +132,7 @@ async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
         assert!(running.notifier.send_test_message("anonymous").await.unwrap().target.error.is_some(), "{security}");
         let error = running.notifier.send_test_message("other").await.unwrap().target.error.unwrap().to_string();
         assert!(error.contains("invalid peer certificate") && error.contains("`ca`"), "{error}");
-        assert_eq!(server.messages().len(), 1);
+        assert_eq!(server.read_received_messages().len(), 1);
         running.stop().await;
     }
 }

@@ -66,8 +66,8 @@ impl Running {
         );
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
-        tasks.spawn(alerts.clone().run(stop.clone()));
-        tasks.spawn(notifier.clone().run(stop.clone()));
+        tasks.spawn(alerts.clone().run_background_work(stop.clone()));
+        tasks.spawn(notifier.clone().run_background_work(stop.clone()));
         Self { alerts, notifier, conditions, stop, tasks }
     }
 
@@ -82,7 +82,7 @@ impl Running {
 
     /// Waits for a state of the first channel.
     async fn until(&self, holds: impl Fn(&TargetStatus) -> bool) -> TargetStatus {
-        eventually(|| Some(self.notifier.targets().remove(0)).filter(&holds)).await
+        eventually(|| Some(self.notifier.connector_statuses().remove(0)).filter(&holds)).await
     }
 }
 

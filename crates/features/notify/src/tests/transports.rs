@@ -83,7 +83,7 @@ impl OauthMail {
     }
 
     fn channel(&self) -> String {
-        let server = self.server.notify_settings().replace("ca.pem", "both.pem");
+        let server = self.server.format_notification_config().replace("ca.pem", "both.pem");
         let url = self.endpoint.url();
         format!(
             "[[notify]]\nname = 'duty'\n{server}to = ['duty@cert.example']\ntoken_url = '{url}/token'\n\
@@ -98,7 +98,7 @@ async fn a_token_serves_until_shortly_before_it_expires() {
         let Some(mail) = OauthMail::start(expires_in) else { return };
         let transport = open(&mail.channel());
         assert_eq!((send(&transport).await, send(&transport).await), (Ok(()), Ok(())));
-        let messages = mail.server.messages();
+        let messages = mail.server.read_received_messages();
         assert!(messages.len() == 2 && messages.iter().all(|message| message["authenticated"] == true));
         let requests = mail.requests.lock().clone();
         assert_eq!(requests.len(), fetches);
@@ -113,10 +113,10 @@ async fn a_revoked_token_is_replaced() {
     let hub = TestGateway::start().await;
     let running = Running::start(&hub.context, &mail.channel());
     running.send(alert("first", "green")).await;
-    eventually(|| mail.server.messages().pop()).await;
+    eventually(|| mail.server.read_received_messages().pop()).await;
     std::fs::write(mail.file("token"), "revoked").unwrap();
     running.send(alert("second", "green")).await;
-    eventually(|| mail.server.messages().into_iter().nth(1)).await;
+    eventually(|| mail.server.read_received_messages().into_iter().nth(1)).await;
     assert_eq!(mail.requests.lock().len(), 2);
     running.stop().await;
 }
@@ -134,5 +134,5 @@ async fn the_token_request_follows_the_outbound_rules_and_its_errors_hide_the_se
     std::fs::write(mail.server.password_file(), "another secret").unwrap();
     let error = send(&open(&mail.channel())).await.unwrap_err();
     assert_eq!(error, "`token_url` gives no token: HTTP 401 Unauthorized invalid_client");
-    assert!(mail.server.messages().is_empty());
+    assert!(mail.server.read_received_messages().is_empty());
 }

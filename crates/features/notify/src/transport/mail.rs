@@ -219,7 +219,7 @@ fn send_mail_and_close(
 /// signature, and [`Mailer::connect_and_authenticate`] authenticates the server before the password or a message is sent.
 fn build_tls_parameters(egress: &EgressSettings, host: &str) -> Result<TlsParameters, OutboundError> {
     // Reports unusable files before the first mail.
-    egress.tls_config()?;
+    egress.load_tls_config()?;
     let mut builder = TlsParameters::builder(host.to_owned())
         .certificate_store(CertificateStore::None)
         .dangerous_accept_invalid_certs(true)

@@ -63,7 +63,7 @@ impl Webhook {
         let now = jiff::Timestamp::now().as_second();
         let mut request = self
             .remote
-            .request_with_query(Method::POST, &self.path, self.query.as_deref())
+            .build_request_with_query(Method::POST, &self.path, self.query.as_deref())
             .timeout(TIMEOUT)
             .header("content-type", "application/json")
             .header("webhook-id", delivery)

@@ -56,10 +56,10 @@ pub(super) fn find_newest_version(
 ) -> Result<Option<(ObjectHandle, UnixSeconds)>, ServiceError> {
     let mut versions = reader.list_version_handles(uuid)?;
     let Some(newest) = versions.pop().filter(|newest| !newest.is_auxiliary()) else { return Ok(None) };
-    let mut time = reader.reported_at(&newest)?;
+    let mut time = reader.load_report_time(&newest)?;
     for earlier in versions.iter().take(VERSIONS_MAX) {
-        if reader.decide_uncached(earlier)?.is_some() {
-            time = reader.reported_at(earlier)?;
+        if reader.decide_grant_uncached(earlier)?.is_some() {
+            time = reader.load_report_time(earlier)?;
             break;
         }
     }

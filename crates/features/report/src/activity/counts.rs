@@ -103,7 +103,7 @@ impl ActivitySnapshot {
     /// Returns the daily counts before `end_day`, restricted to what `audience` may see, if given.
     pub(crate) fn count_by_day(&self, audience: Option<ReportAudience>, end_day: u64, now: u64) -> Vec<DailyCount> {
         let mut days = BTreeMap::new();
-        for ((day, arrived), class, objects) in self.classes_reported_in(0..end_day, audience, now) {
+        for ((day, arrived), class, objects) in self.list_class_counts_in_days(0..end_day, audience, now) {
             let Some(VisibleTotals { tlp, pap, sectors, indicators }) = class.sum_visible_parts(audience, now) else {
                 continue;
             };
@@ -118,7 +118,7 @@ impl ActivitySnapshot {
     }
 
     /// Returns (days of report and arrival, class, object count) for the live objects that were reported within `days`.
-    pub(crate) fn classes_reported_in(
+    pub(crate) fn list_class_counts_in_days(
         &self,
         days: Range<u64>,
         audience: Option<ReportAudience>,
@@ -153,11 +153,11 @@ impl ActivitySnapshot {
     }
 
     /// The index range of the live objects that arrived within `span`.
-    pub(crate) fn range_arrived_in(&self, span: &Range<u64>) -> Range<usize> {
+    pub(crate) fn find_arrival_index_range(&self, span: &Range<u64>) -> Range<usize> {
         find_range_within(&self.live, span, |stats| stats.time.0)
     }
 
-    pub(crate) fn range_withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
+    pub(crate) fn find_withdrawal_index_range(&self, span: &Range<u64>) -> Range<usize> {
         find_range_within(&self.withdrawn, span, |stats| stats.withdrawn.map_or(0, |time| time.0))
     }
 }

@@ -119,7 +119,7 @@ impl DailyTally {
         since: UnixSeconds,
         formats: &Formats,
     ) -> Result<(), ServiceError> {
-        self.subtract(to_uuid_key(uuid));
+        self.subtract_contribution(to_uuid_key(uuid));
 
         let mut added = None;
         if let Some((handle, time)) = find_newest_version(reader, uuid)?
@@ -154,7 +154,7 @@ impl DailyTally {
         Some(Contribution { position, indicators })
     }
 
-    fn subtract(&mut self, key: UuidKey) {
+    fn subtract_contribution(&mut self, key: UuidKey) {
         let at = self.scanned.binary_search_by_key(&key, |(key, _)| *key).ok();
         let scanned = at.and_then(|at| self.scanned.get(at)).map(|(_, added)| *added);
         if let Some(Contribution { position, indicators }) = self.changed.get(&key).copied().unwrap_or(scanned)

@@ -114,7 +114,7 @@ impl Extract for ActivityExtract {
         }
 
         // An early warning only refers to its alert, which is counted instead.
-        let alert = read_alert(formats, view, container_number, rows);
+        let alert = parse_alert_and_declare_dependencies(formats, view, container_number, rows);
         if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
             return;
         }
@@ -137,7 +137,7 @@ fn is_bare_annotation(view: &VerifiedView) -> bool {
 }
 
 /// Parses the object if it is an alert. An alert is parsed as a whole, so its rows then depend on every unit.
-fn read_alert(
+fn parse_alert_and_declare_dependencies(
     formats: &Formats,
     view: &VerifiedView,
     container_number: usize,

@@ -45,22 +45,22 @@ impl ActivityTracker {
     }
 
     /// Returns the principal's daily counts, or `None` until the first count under the current policy has finished.
-    pub async fn daily_snapshot(&self, principal: Principal) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
-        self.daily.latest_snapshot(principal).await
+    pub async fn refresh_daily_snapshot(&self, principal: Principal) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
+        self.daily.refresh_and_get_snapshot(principal).await
     }
 
-    /// Like [`Self::daily_snapshot`], with the details that reports, lists and participation need.
-    pub async fn detailed_snapshot(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
-        self.detailed.latest_snapshot(principal).await
+    /// Like [`Self::refresh_daily_snapshot`], with the details that reports, lists and participation need.
+    pub async fn refresh_detailed_snapshot(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
+        self.detailed.refresh_and_get_snapshot(principal).await
     }
 
-    /// Like [`Self::detailed_snapshot`], but waits up to `wait` for a free slot and for recent changes to be counted.
+    /// Like [`Self::refresh_detailed_snapshot`], but waits up to `wait` for a free slot and for recent changes to be counted.
     pub async fn await_detailed_snapshot(
         &self,
         principal: Principal,
         wait: Duration,
     ) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
-        self.detailed.await_snapshot(principal, wait).await
+        self.detailed.update_and_await_snapshot(principal, wait).await
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
@@ -69,8 +69,8 @@ impl ActivityTracker {
     }
 
     /// Keeps daily counts ready for every personal account, so that the first console page has data. Runs until dropped.
-    pub async fn precount_personal_accounts(&self) {
-        self.daily.precount_personal_accounts().await;
+    pub async fn keep_personal_tallies_ready(&self) {
+        self.daily.keep_personal_tallies_ready().await;
     }
 
     /// Pauses counting for a principal until the returned guard is dropped.

@@ -138,7 +138,7 @@ impl ObjectStats {
             withdrawn: None,
             delay,
         };
-        stats.sample_values(sampling);
+        stats.downsample_values(sampling);
         Some(stats)
     }
 
@@ -190,7 +190,7 @@ impl ObjectStats {
     }
 
     /// Keeps one in 2^`sampling` values, chosen consistently across objects. Returns how many remain.
-    pub(super) fn sample_values(&mut self, sampling: u32) -> usize {
+    pub(super) fn downsample_values(&mut self, sampling: u32) -> usize {
         self.values = self.values.iter().copied().filter(|value| value.trailing_zeros() >= sampling).collect();
         self.values.len()
     }

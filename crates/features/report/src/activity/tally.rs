@@ -14,7 +14,7 @@ use super::arrival::{Arrival, find_newest_version};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
 use super::extract::{ActivityExtract, ActivityRow};
 use super::object_stats::{ObjectAttribution, ObjectStats};
-use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, find_repeated_keys, hash};
+use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, find_keys_with_several_values, hash};
 use super::viewers::Tally;
 
 /// Maximum number of value hashes in a tally (16 MB). Beyond it, values are sampled and their counts become estimates.
@@ -47,11 +47,11 @@ struct TallyUpdate<'a> {
     has_new_basis: bool,
 }
 
-fn withdrawn_at(context: &GatewayContext, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, ServiceError> {
+fn find_withdrawal_time(context: &GatewayContext, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, ServiceError> {
     if !handle.is_withdrawn {
         return Ok(None);
     }
-    let case = context.withdrawals.cases_of(&handle.object.uuid)?.pop();
+    let case = context.withdrawals.list_cases_of_object(&handle.object.uuid)?.pop();
     Ok(Some(case.map_or(handle.stored, |case| case.since.max(handle.stored))))
 }
 
@@ -76,7 +76,7 @@ impl Tally for ActivityTally {
         let today = now.0 / SECONDS_PER_DAY;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
         let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_same_access_inputs(&checkpoint));
-        let guard = context.publisher.benign().current_guard();
+        let guard = context.publisher.benign().get_or_rebuild_guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
 
         let Some(has_changed) = self.reread_changes(&round, changed)? else { return Ok(None) };
@@ -138,7 +138,7 @@ impl ActivityTally {
             }
         })?;
 
-        self.finish_scan(round, scanned, rest)
+        self.prune_and_list_remaining_objects(round, scanned, rest)
     }
 
     /// Takes a scanned object out of the tally, and returns its current statistics, or `None` if it is not counted.
@@ -153,7 +153,7 @@ impl ActivityTally {
         let mut stats =
             match self.remove(&object.uuid).filter(|old| old.stamp == arrival.stamp && old.consumers.is_empty()) {
                 Some(unchanged) => unchanged,
-                None => Arc::new(self.compute_stats(round, &arrival, rows)?),
+                None => Arc::new(self.compute_stats_and_intern_source(round, &arrival, rows)?),
             };
 
         let went_to_all = if stats.tlp > Tlp::Green { Some(false) } else { object.went_to_all };
@@ -164,7 +164,7 @@ impl ActivityTally {
     }
 
     /// Forgets the objects that a scan no longer found, and extends `rest` to all that need to be read one by one.
-    fn finish_scan(
+    fn prune_and_list_remaining_objects(
         &mut self,
         round: &TallyUpdate<'_>,
         mut scanned: Vec<ObjectUuid>,
@@ -175,7 +175,7 @@ impl ActivityTally {
 
         // The scan does not read sightings.
         let mut rest = BTreeSet::from_iter(rest);
-        rest.extend(round.context.sightings.sighted_objects()?.into_iter().filter(was_scanned));
+        rest.extend(round.context.sightings.list_sighted_objects()?.into_iter().filter(was_scanned));
         // The feed dates a withdrawal by the last arrival before it, which may be before the period.
         rest.extend(self.objects.values().filter(|stats| stats.withdrawn.is_some()).map(|stats| stats.uuid));
 
@@ -214,10 +214,10 @@ impl ActivityTally {
         let Some((handle, time)) = find_newest_version(reader, &uuid)? else { return Ok(None) };
 
         // The grant says which parts of the object the viewer may see.
-        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
+        let Some(grant) = reader.decide_grant_uncached(&handle)? else { return Ok(None) };
 
         // For a withdrawn object, the time of its withdrawal decides whether it is recent.
-        let withdrawn = withdrawn_at(context, &handle)?;
+        let withdrawn = find_withdrawal_time(context, &handle)?;
         if withdrawn.unwrap_or(time) < round.since {
             return Ok(None);
         }
@@ -245,7 +245,7 @@ impl ActivityTally {
     ) -> Result<Option<ObjectStats>, ServiceError> {
         let Some(extract) = round.reader.read_extract::<ActivityExtract>(handle)? else { return Ok(None) };
         let arrival = Arrival::from_handle(handle, &extract.grant, time);
-        Ok(self.compute_stats(round, &arrival, extract.rows))
+        Ok(self.compute_stats_and_intern_source(round, &arrival, extract.rows))
     }
 
     /// Updates who has sighted an object and whether all hubs got it. If that is unknown, the next update asks again.
@@ -274,7 +274,7 @@ impl ActivityTally {
         Ok(())
     }
 
-    fn compute_stats(
+    fn compute_stats_and_intern_source(
         &mut self,
         round: &TallyUpdate<'_>,
         arrival: &Arrival<'_>,
@@ -310,7 +310,7 @@ impl ActivityTally {
         while self.values > VALUES_MAX {
             self.sampling += 1;
             self.values =
-                self.objects.values_mut().map(|stats| Arc::make_mut(stats).sample_values(self.sampling)).sum();
+                self.objects.values_mut().map(|stats| Arc::make_mut(stats).downsample_values(self.sampling)).sum();
         }
         if self.terms > TERMS_MAX {
             self.drop_oldest_terms(TERMS_MAX / 4 * 3);
@@ -333,7 +333,7 @@ impl ActivityTally {
     }
 
     fn find_keys_of_several_hubs(&self) -> HashSet<ActivityTermKey> {
-        find_repeated_keys(|| {
+        find_keys_with_several_values(|| {
             self.objects.values().flat_map(|stats| {
                 let hub = hash(&stats.source.hub) as u32;
                 stats.terms.iter().map(move |term| (term.key(), hub))

@@ -31,7 +31,7 @@ pub(crate) struct ObjectTerm(u64);
 
 impl ActivityTermKey {
     /// Keys for the values that [an attacker may control](may_be_attacker_controlled).
-    pub(crate) fn from_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
+    pub(crate) fn list_indicator_value_keys(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
         let values = indicator.observables.iter().filter(|value| may_be_attacker_controlled(indicator, value));
         values.map(|value| (Self::from_value_hash(hash(value)), value))
     }
@@ -92,7 +92,7 @@ impl ObjectTerm {
 }
 
 /// Returns the keys that are paired with more than one distinct number. `pairs` is called once per pass.
-pub(super) fn find_repeated_keys<I: Iterator<Item = (ActivityTermKey, u32)>>(
+pub(super) fn find_keys_with_several_values<I: Iterator<Item = (ActivityTermKey, u32)>>(
     pairs: impl Fn() -> I,
 ) -> HashSet<ActivityTermKey> {
     let mut keys = HashSet::new();

@@ -43,7 +43,7 @@ impl Bench {
     }
 
     async fn days(&self) -> Vec<DailyCount> {
-        self.activity.daily.await_snapshot(self.viewer.clone(), WAIT).await.unwrap().unwrap().days.clone()
+        self.activity.daily.update_and_await_snapshot(self.viewer.clone(), WAIT).await.unwrap().unwrap().days.clone()
     }
 
     async fn contributor(&self, name: &str) -> ParticipationMetrics {

@@ -66,15 +66,15 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
-    pub(super) async fn latest_snapshot(&self, principal: Principal) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
-        match self.await_snapshot(principal.clone(), UPDATE_WAIT).await? {
-            None => self.await_snapshot(principal, FIRST_COUNT_WAIT).await,
+    pub(super) async fn refresh_and_get_snapshot(&self, principal: Principal) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
+        match self.update_and_await_snapshot(principal.clone(), UPDATE_WAIT).await? {
+            None => self.update_and_await_snapshot(principal, FIRST_COUNT_WAIT).await,
             latest => Ok(latest),
         }
     }
 
-    /// Like [`Self::latest_snapshot`], but waits up to `wait` for a free slot and for recent changes to be counted.
-    pub(super) async fn await_snapshot(
+    /// Like [`Self::refresh_and_get_snapshot`], but waits up to `wait` for a free slot and for recent changes to be counted.
+    pub(super) async fn update_and_await_snapshot(
         &self,
         principal: Principal,
         wait: Duration,
@@ -83,7 +83,7 @@ impl<T: Tally> ViewerTallies<T> {
         let Some(viewer) = self.wait_for_tally(principal, deadline).await else { return Ok(None) };
 
         // If the update takes too long, the last snapshot may still do.
-        if let Ok(updated) = tokio::time::timeout_at(deadline, self.update(viewer.clone())).await {
+        if let Ok(updated) = tokio::time::timeout_at(deadline, self.update_tally_and_snapshot(viewer.clone())).await {
             updated?;
         }
 
@@ -118,7 +118,7 @@ impl<T: Tally> ViewerTallies<T> {
             self.viewers.lock().retain(|(_, used)| used.elapsed() < IDLE_MAX);
             let viewers = self.viewers.lock().clone();
             for (viewer, _) in viewers {
-                if let Err(error) = self.update(viewer).await {
+                if let Err(error) = self.update_tally_and_snapshot(viewer).await {
                     tracing::warn!(%error, "cannot update the sharing statistics; retrying");
                 }
             }
@@ -127,7 +127,7 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Keeps a tally ready for every personal account, so that the first console page has data. Runs until dropped.
-    pub(super) async fn precount_personal_accounts(&self) {
+    pub(super) async fn keep_personal_tallies_ready(&self) {
         loop {
             let accounts = self.context.accounts.snapshot();
             for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
@@ -198,7 +198,7 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Once started, the update continues even if this future is dropped.
-    async fn update(&self, viewer: Arc<ViewerTally<T>>) -> Result<(), ServiceError> {
+    async fn update_tally_and_snapshot(&self, viewer: Arc<ViewerTally<T>>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
         self.read_as_viewer(viewer.clone(), move |reader, context| {
             let snapshot = tally.update(reader, context)?.map(Arc::new);

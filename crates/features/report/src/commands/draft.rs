@@ -6,10 +6,10 @@ use clap::{ArgGroup, Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table};
 
-use super::request::{ReportScope, post_when_counted, read_text};
+use super::request::{ReportScope, post_retrying_while_busy, read_text};
 use crate::control::{ControlDraftRequest, DRAFT_ROUTE};
 use crate::draft::{DraftChange, DraftView, EntryChange, EntryState, TextChange};
-use crate::entries::cleaned_lines;
+use crate::entries::split_and_sanitise_lines;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DraftCommand {
@@ -68,18 +68,18 @@ pub(super) struct WriteArguments {
 }
 
 /// Sends the subcommand's change to the hub, and prints the resulting draft.
-pub(super) fn run(client: &ControlClient, command: &DraftCommand, output: Output) -> CommandResult {
+pub(super) fn run_draft_command(client: &ControlClient, command: &DraftCommand, output: Output) -> CommandResult {
     let scope = command.scope();
     let change = DraftChange { report: scope.to_request(), ..command.to_change()? };
     let request = ControlDraftRequest { account: scope.account.clone(), change };
 
     let lists_all = matches!(command, DraftCommand::Draft(_));
-    output.print_success(&post_when_counted(client, DRAFT_ROUTE, &request)?, |draft: &DraftView| {
+    output.print_success(&post_retrying_while_busy(client, DRAFT_ROUTE, &request)?, |draft: &DraftView| {
         let listed = if lists_all { format_entries(draft, EntryState::Listed, "Other entries") } else { String::new() };
         let warnings: String = draft.warnings.iter().map(|warning| format!("\n{warning}")).collect();
         format!(
             "{}{listed}{warnings}\nfor the report, run `cresset report --draft --out week.html`\n",
-            format_decisions(draft)
+            format_texts_and_decisions(draft)
         )
     })
 }
@@ -134,13 +134,13 @@ impl WriteArguments {
     }
 }
 
-fn format_decisions(draft: &DraftView) -> String {
+fn format_texts_and_decisions(draft: &DraftView) -> String {
     let mut out = format!("Draft of the situation report; its texts are {}\n", draft.label);
     for (title, text) in
         [("Key points", &draft.key_points), ("What to do", &draft.actions), ("Assessment", &draft.assessment)]
     {
         let mut table = Table::new(4);
-        cleaned_lines(text).iter().for_each(|line| table.add_row([line]));
+        split_and_sanitise_lines(text).iter().for_each(|line| table.add_row([line]));
         out += &table.render_section(title);
     }
     out + &format_entries(draft, EntryState::Pinned, "Pinned") + &format_entries(draft, EntryState::Dropped, "Dropped")

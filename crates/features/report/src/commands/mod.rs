@@ -17,7 +17,7 @@ use cresset_hub::text::{format_origin_via_hub, format_utc_time};
 use serde::Serialize;
 
 use self::draft::DraftCommand;
-use self::request::{ReportScope, post_when_counted, read_text};
+use self::request::{ReportScope, post_retrying_while_busy, read_text};
 use crate::control::{ControlReportRequest, OBJECTS_ROUTE, REPORT_ROUTE, ReportObjectsRequest};
 use crate::listing::ReportObjectPage;
 use crate::model::{LabelOrigin, Report};
@@ -97,19 +97,19 @@ struct ReportOutput {
 
 /// Runs `cresset report`: builds the report, writes the requested files and publishes it if asked to. A subcommand
 /// or `--objects` does something else instead.
-pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) -> CommandResult {
+pub fn run_report_command(client: &ControlClient, arguments: &ReportArguments, output: Output) -> CommandResult {
     if let Some(command) = &arguments.command {
-        return draft::run(client, command, output);
+        return draft::run_draft_command(client, command, output);
     }
 
     let account = arguments.scope.account.clone();
     if let Some(query) = arguments.objects.clone() {
         let request = ReportObjectsRequest { account, query, page: arguments.page.unwrap_or(1) };
-        return output.print_success(&post_when_counted(client, OBJECTS_ROUTE, &request)?, format_object_page);
+        return output.print_success(&post_retrying_while_busy(client, OBJECTS_ROUTE, &request)?, format_object_page);
     }
 
     let request = build_request(arguments)?;
-    let report: Report = post_when_counted(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
+    let report: Report = post_retrying_while_busy(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
     write_files(&report, arguments)?;
 
     let published = if arguments.publish { Some(publish_report(client, arguments, &report)?) } else { None };

@@ -7,7 +7,7 @@ use clap::Args;
 use cresset_api::CommandError;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
-use cresset_api::files::{self, decode};
+use cresset_api::files::{self, decode_to_utf8};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -44,7 +44,7 @@ impl ReportScope {
 }
 
 /// Retries until the hub has finished counting, which can take minutes the first time on a large hub.
-pub(super) fn post_when_counted<T: DeserializeOwned>(
+pub(super) fn post_retrying_while_busy<T: DeserializeOwned>(
     client: &ControlClient,
     route: &str,
     request: &impl Serialize,
@@ -64,7 +64,7 @@ pub(super) fn post_when_counted<T: DeserializeOwned>(
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, CommandError> {
-    let text = String::from_utf8(decode(path, files::read_file_or_stdin(path, ASSESSMENT_BYTES_MAX)?)?).ok();
+    let text = String::from_utf8(decode_to_utf8(path, files::read_file_or_stdin(path, ASSESSMENT_BYTES_MAX)?)?).ok();
     let invalid = || CommandError::input_error(path, "it is not plain text", "save it as a text file in UTF-8");
     text.filter(|text| !text.contains('\0')).ok_or_else(invalid)
 }

@@ -66,7 +66,7 @@ pub struct EntryChange {
 impl TextChange {
     /// Replaces the draft's texts. Fails if one is too long or TLP:RED, or if somebody else has changed them
     /// meanwhile.
-    pub(crate) fn apply(&self, draft: &mut Draft) -> Result<(), ServiceError> {
+    pub(crate) fn apply_to_draft(&self, draft: &mut Draft) -> Result<(), ServiceError> {
         let old = &draft.texts;
         let texts = self.merge_with(old)?;
 
@@ -88,13 +88,13 @@ impl TextChange {
     fn merge_with(&self, old: &DraftTexts) -> Result<DraftTexts, ServiceError> {
         let mut texts = old.clone();
         if let Some(text) = &self.key_points {
-            texts.key_points = validate_text("the list of key points", text, TEXT_BYTES_MAX)?;
+            texts.key_points = validate_and_normalise_text("the list of key points", text, TEXT_BYTES_MAX)?;
         }
         if let Some(text) = &self.actions {
-            texts.actions = validate_text("the list of actions", text, TEXT_BYTES_MAX)?;
+            texts.actions = validate_and_normalise_text("the list of actions", text, TEXT_BYTES_MAX)?;
         }
         if let Some(text) = &self.assessment {
-            texts.assessment = validate_text("the assessment", text, ASSESSMENT_BYTES_MAX)?;
+            texts.assessment = validate_and_normalise_text("the assessment", text, ASSESSMENT_BYTES_MAX)?;
         }
         if let Some(label) = &self.label {
             texts.label = parse_report_tlp(label)?;
@@ -110,7 +110,7 @@ impl TextChange {
 
 impl EntryChange {
     /// Brings the id and the comment into their stored form.
-    pub(crate) fn normalise(&self) -> Result<Self, ServiceError> {
+    pub(crate) fn validate_and_normalise(&self) -> Result<Self, ServiceError> {
         let id = self.id.trim();
         if id.is_empty() || id.len() > ENTRY_BYTES_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(ServiceError::usage_error("that is not the id of an entry")
@@ -126,7 +126,7 @@ impl EntryChange {
             comment: self
                 .comment
                 .as_deref()
-                .map(|text| validate_text("the comment", text, TEXT_BYTES_MAX))
+                .map(|text| validate_and_normalise_text("the comment", text, TEXT_BYTES_MAX))
                 .transpose()?,
         })
     }
@@ -140,7 +140,7 @@ impl EntryChange {
     /// it. The draft stores one choice for each edited item. `basis` is what the analyst sees of the item, which
     /// limits who may read their comment, and `pins` are the pinned items that they see, in order. Fails if the
     /// draft has grown beyond its limits.
-    pub(crate) fn apply(
+    pub(crate) fn apply_to_draft(
         &self,
         draft: &mut Draft,
         basis: Option<&EntryBasis>,
@@ -206,7 +206,7 @@ fn check_draft_limits(draft: &Draft) -> Result<(), ServiceError> {
     Ok(())
 }
 
-fn validate_text(name: &str, text: &str, bytes_max: usize) -> Result<String, ServiceError> {
+fn validate_and_normalise_text(name: &str, text: &str, bytes_max: usize) -> Result<String, ServiceError> {
     if text.len() > bytes_max {
         return Err(
             ServiceError::usage_error(format!("{name} is longer than {bytes_max} bytes")).with_hint("shorten it")

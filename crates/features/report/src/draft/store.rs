@@ -151,12 +151,12 @@ fn find_version_status(
 ) -> Result<VersionStatus, ServiceError> {
     let versions = reader.list_version_handles(&object.uuid)?;
     let Some(newest) = versions.last() else { return Ok(VersionStatus::Withdrawn) };
-    let exists = matches!(reader.status(newest)?, VersionStatus::Kept | VersionStatus::Superseded);
+    let exists = matches!(reader.load_version_status(newest)?, VersionStatus::Kept | VersionStatus::Superseded);
     if !exists || newest.has_expired_unit(now) {
         return Ok(VersionStatus::Withdrawn);
     }
 
     // A later version does not bring back one that was withdrawn.
     let read = versions.iter().find(|handle| Some(handle.object.version) == object.version);
-    Ok(reader.status(read.unwrap_or(newest))?)
+    Ok(reader.load_version_status(read.unwrap_or(newest))?)
 }

@@ -51,7 +51,7 @@ impl ReportEntry {
     pub(crate) fn format_detail(&self) -> String {
         match self.constituents {
             0 => self.detail.clone(),
-            count => format!("{} · Concerns {}", self.detail, text::counted(count, "constituent")),
+            count => format!("{} · Concerns {}", self.detail, text::format_count_with_noun(count, "constituent")),
         }
     }
 }

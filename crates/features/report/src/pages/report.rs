@@ -12,7 +12,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, download_response, render_with_status, text};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, build_download_response, render_with_status, text};
 use url::form_urlencoded;
 
 use super::editing::{self, HUBS, SCOPE};
@@ -41,7 +41,7 @@ const LABELS: [(&str, &str); 4] =
 /// Turns a report into a release plan. The console provides it as a request extension; without it, the page offers no sharing.
 pub trait ReportPlanner: Send + Sync {
     /// Plans the release of `document`, which was made from `report`, and returns the path of the plan's page. It blocks.
-    fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError>;
+    fn plan_report_release(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError>;
 }
 
 type Service = State<Arc<ReportService>>;
@@ -124,13 +124,13 @@ async fn handle_submit(
 
     // Sharing always uses the edition for other hubs, whichever one the page shows.
     let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
-    download_or_share(&reports, planner, &viewer, form, &request).await
+    download_or_plan_release(&reports, planner, &viewer, form, &request).await
 }
 
 /// Builds the situation report, and does with it what the form's button says. A download returns it as an HTML
 /// file. Sharing sends nothing yet: it redirects to a release plan, where the operator sees which hub would get
 /// what, and confirms.
-async fn download_or_share(
+async fn download_or_plan_release(
     reports: &Arc<ReportService>,
     planner: Option<Planner>,
     viewer: &Viewer,
@@ -145,7 +145,7 @@ async fn download_or_share(
         Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, viewer, report).await?,
         Ok(report) => {
             let name = format!("situation-report-{}.html", report.last_day);
-            return Ok(download_response(&name, "text/html; charset=utf-8", report.render_html()?));
+            return Ok(build_download_response(&name, "text/html; charset=utf-8", report.render_html()?));
         }
         Err(error) => Err(error),
     };
@@ -180,7 +180,7 @@ async fn plan_release(
     report: Report,
 ) -> Result<Result<String, ServiceError>, PageError> {
     let document = report.to_misp_event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
-    viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
+    viewer.read(move |reader| Ok(planner.plan_report_release(reader, document, report))).await
 }
 
 /// Renders the situation report's page: the editing form, and the report for the period and audience that the form

@@ -174,10 +174,10 @@ async fn a_draft_keeps_nothing_that_was_withdrawn_or_erased() {
     assert!(!stored(&bench).contains("quoted") && !stored(&bench).contains(&id(1)), "{}", stored(&bench));
 
     let needle = SubjectValueMatcher::new("jo@port.example").unwrap();
-    bench.reports.search(&needle, &mut |_| Ok(false)).unwrap();
+    bench.reports.search_and_erase_selected(&needle, &mut |_| Ok(false)).unwrap();
     let revision = edit(&bench, json!({})).await.unwrap().revision;
     assert!(stored(&bench).contains("jo@"));
-    bench.reports.search(&needle, &mut |_| Ok(true)).unwrap();
+    bench.reports.search_and_erase_selected(&needle, &mut |_| Ok(true)).unwrap();
     let left = stored(&bench);
     assert!(!left.contains("jo@") && left.contains("Stays.") && left.contains("Patch."), "{left}");
     let from_an_open_page = json!({ "texts": { "actions": "Write to jo@port.example.", "revision": revision } });

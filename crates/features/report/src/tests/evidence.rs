@@ -22,7 +22,7 @@ async fn publish_dated(bench: &Bench, number: u8, title: &str, days_ago: u64) {
 
 /// `objects` get an id, a marking and today's date.
 async fn publish_bundle(bench: &Bench, number: u8, objects: Vec<Value>) {
-    let now = text::iso(bench.hub.context.hub.now().0);
+    let now = text::format_rfc3339(bench.hub.context.hub.now().0);
     let complete = |(mut object, offset): (Value, u8)| {
         object["id"] = format!("{}--{}", object["type"].as_str().unwrap(), uuid(number + offset).hyphenated()).into();
         object["spec_version"] = "2.1".into();

@@ -62,7 +62,7 @@ async fn what_changes_during_an_outage_and_a_restart_arrives_afterwards() {
     publish(&hub, event(5, 1, &["never.example"], &OPEN)).await;
     withdraw(&hub, 5, Class::PersonalData);
     driven.settle().await.unwrap_err();
-    let target = driven.gateway.targets().remove(0);
+    let target = driven.gateway.connector_statuses().remove(0);
     assert!(target.backlog >= 6 && target.error.as_ref().unwrap().to_string().contains("503"), "{target:?}");
 
     server.engine.lock().is_away = false;
@@ -114,11 +114,11 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
     let id = hub.context.accounts.snapshot().all().next().unwrap().id;
     hub.account_of("Grid", AccountKind::Constituent, &[]);
     driven.settle().await.unwrap();
-    hub.context.accounts.change(&id, |account| account.disabled = Some(hub.context.hub.now())).unwrap();
+    hub.context.accounts.update_account(&id, |account| account.disabled = Some(hub.context.hub.now())).unwrap();
     while matches!(driven.settle().await, Err(SiemError::Account(_))) && driven.status().comparing {}
     assert!(driven.status().error.unwrap().to_string().contains("`a client`"));
     assert!(server.values().is_empty());
-    hub.context.accounts.change(&id, |account| account.disabled = None).unwrap();
+    hub.context.accounts.update_account(&id, |account| account.disabled = None).unwrap();
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["green.example"]);
 }
@@ -219,7 +219,7 @@ async fn an_index_with_another_mapping_is_reported_and_still_filled() {
     publish(&hub, event(1, 1, &["a.example"], &OPEN)).await;
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["a.example"]);
-    let problem = driven.gateway.targets().remove(0).error.unwrap().to_string();
+    let problem = driven.gateway.connector_statuses().remove(0).error.unwrap().to_string();
     assert!(problem.contains("`@timestamp` is keyword, not date") && problem.contains("delete the index"), "{problem}");
     assert_eq!(crate::probe(&server.config()).await.unwrap_err().to_string(), problem);
 }
@@ -277,7 +277,7 @@ mod slow {
         publish(&hub, event(1, 2, &["a.example", "odd.example"], &OPEN)).await;
         driven.settle().await.unwrap();
         assert_eq!(server.values(), ["a.example"]);
-        assert!(driven.gateway.targets()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators"));
+        assert!(driven.gateway.connector_statuses()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators"));
 
         *server.engine.lock() = mock_search::Engine { created: 1, ..Default::default() };
         hub.hub.pass(60);
@@ -293,10 +293,10 @@ mod slow {
         server.engine.lock().is_away = true;
         let gateway = std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()]));
         let stop = CancellationToken::new();
-        let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
+        let running = cresset_tasks::spawn(gateway.clone().run_background_work(stop.clone()));
         let until = async |holds: fn(&cresset_gateway::TargetStatus) -> bool| {
             let wait = async {
-                while !holds(&gateway.targets()[0]) {
+                while !holds(&gateway.connector_statuses()[0]) {
                     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
                 }
             };

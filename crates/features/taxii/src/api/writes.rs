@@ -47,7 +47,7 @@ pub(super) async fn add_objects(
     drop(transfer_permit);
 
     let caller = request.caller;
-    run_write_to_completion(move || {
+    run_on_blocking_thread(move || {
         // Hold the permit until the write ends, even if the client disconnects.
         let _permit = memory_permit;
         let envelope = Envelope::parse(&body)?;
@@ -59,7 +59,7 @@ pub(super) async fn add_objects(
         let receipt = server.writer.publish_or_submit_envelope(&caller, &envelope, None)?;
 
         // Store the outcome as a status resource, which the client can poll while objects are pending.
-        Ok(json_response(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
+        Ok(json_response(StatusCode::ACCEPTED, &server.statuses.store_receipt_and_build_status(caller.id, receipt)?))
     })
     .await
 }
@@ -74,8 +74,8 @@ pub(super) async fn add_objects(
     responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
 pub(super) async fn serve_request_status(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
-    run_write_to_completion(move || {
-        let status = request.id.parse().map_or(Ok(None), |id| server.statuses.get(request.caller.id, id))?;
+    run_on_blocking_thread(move || {
+        let status = request.id.parse().map_or(Ok(None), |id| server.statuses.load_current_status(request.caller.id, id))?;
         Ok(json_response(StatusCode::OK, &status.ok_or_else(|| not_found_error("status"))?))
     })
     .await
@@ -103,7 +103,7 @@ pub(super) async fn delete_object(State(server): Server, request: TaxiiRequest) 
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
         _ => error.into(),
     };
-    if run_write_to_completion(move || shared.writer.delete_own_versions(&caller, &filter).map_err(conflict)).await? {
+    if run_on_blocking_thread(move || shared.writer.delete_own_versions(&caller, &filter).map_err(conflict)).await? {
         return Ok(raw_json_response(StatusCode::OK, "{}".to_owned()));
     }
 
@@ -116,7 +116,7 @@ pub(super) async fn delete_object(State(server): Server, request: TaxiiRequest) 
 }
 
 /// Runs `work` on a blocking thread, and finishes it even if the client disconnects.
-async fn run_write_to_completion<T: Send + 'static>(
+async fn run_on_blocking_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     cresset_tasks::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?

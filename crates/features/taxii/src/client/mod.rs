@@ -131,7 +131,7 @@ impl Connector for ScheduledPoller {
         if self.0.publisher.check_ready().is_err() {
             return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }
-        self.0.poll_once(false).await?.map(|()| StepProgress::Idle)
+        self.0.poll_and_save_state(false).await?.map(|()| StepProgress::Idle)
     }
 }
 
@@ -148,7 +148,7 @@ impl Poller {
             interrupted: Mutex::default(),
         };
         // Ignore a read error here; the first poll will report it.
-        if let Ok(SourceStatus { state, .. }) = poller.status() {
+        if let Ok(SourceStatus { state, .. }) = poller.load_status() {
             let last_success = if state.error.is_none() { state.polled } else { None };
             poller.handle.set_last_success(last_success);
         }
@@ -161,7 +161,7 @@ impl Poller {
     }
 
     /// Its progress and last error.
-    pub fn status(&self) -> Result<SourceStatus, StoreError> {
+    pub fn load_status(&self) -> Result<SourceStatus, StoreError> {
         let SourceConfig { name, url, every, .. } = &self.config;
         let stored = self.states.get_json::<PollState>(name)?;
         // Discard the stored position if the URL has changed.
@@ -174,7 +174,7 @@ impl Poller {
     pub async fn poll(&self, from_start: bool) -> Result<SourceStatus, StoreError> {
         let mut stored = Ok(());
         let work = async {
-            self.poll_once(from_start).await.unwrap_or_else(|error| {
+            self.poll_and_save_state(from_start).await.unwrap_or_else(|error| {
                 let failure = ConnectorFailure::new(&error);
                 stored = Err(error);
                 Err(failure)
@@ -182,20 +182,20 @@ impl Poller {
         };
         // The failure is in the stored state too.
         let _ = self.handle.run_operator_command(work).await;
-        stored.and_then(|()| self.status())
+        stored.and_then(|()| self.load_status())
     }
 
     /// Polls once and saves the progress. The inner result is that of the poll; the outer error is one of the
     /// store.
-    async fn poll_once(&self, from_start: bool) -> Result<Result<(), ConnectorFailure>, StoreError> {
-        let mut state = self.status()?.state;
+    async fn poll_and_save_state(&self, from_start: bool) -> Result<Result<(), ConnectorFailure>, StoreError> {
+        let mut state = self.load_status()?.state;
         let cursor = self.take_starting_cursor(&mut state, from_start);
 
         self.handle.set_item_problem(None);
         let outcome = self.import_pages(&mut state, cursor).await.map_err(|error| error.failure);
         state.error = outcome.as_ref().err().map(|failure| failure.problem.clone());
         state.polled = Some(self.hub.now().0);
-        self.save(&state).map(|()| outcome)
+        self.save_state(&state).map(|()| outcome)
     }
 
     /// Returns where a poll begins, and clears the positions in `state` that no longer apply.
@@ -234,16 +234,16 @@ impl Poller {
 
         let Err(error) = outcome else {
             state.failing_since = None;
-            return self.store_batch(state, &mut cursor).await;
+            return self.publish_batch_and_save_position(state, &mut cursor).await;
         };
-        self.prepare_resumption(state, cursor, error.cause, pages_received).await?;
+        self.recover_from_failed_poll(state, cursor, error.cause, pages_received).await?;
         Err(error)
     }
 
     /// After a poll of a TAXII server has failed halfway, decides what becomes of the pages received so far, and
     /// where the next poll continues. `cursor` holds those unpublished pages and the paging position. It is kept
     /// for the next poll if that is safe; otherwise that poll starts again from the last stored time.
-    async fn prepare_resumption(
+    async fn recover_from_failed_poll(
         &self,
         state: &mut PollState,
         mut cursor: PollCursor,
@@ -258,7 +258,7 @@ impl Poller {
         // A report on a missing page may put the received objects under a stricter sharing label (TLP). So publish
         // them without it only after a long wait.
         if is_overdue && pages_received > 0 {
-            self.store_batch(state, &mut cursor).await?;
+            self.publish_batch_and_save_position(state, &mut cursor).await?;
         }
 
         // Keep the cursor, with its unpublished pages, only if it is safe to repeat the failed request.
@@ -295,11 +295,11 @@ impl Poller {
 
             // Store a full batch before advancing, so that the saved position is never ahead of the stored pages.
             if !cursor.batch.has_room_for(&page) {
-                self.store_batch(state, cursor).await?;
+                self.publish_batch_and_save_position(state, cursor).await?;
             }
 
             let has_more =
-                cursor.add_page_and_advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))?;
+                cursor.add_page_and_advance(page).map_err(|fault| PollErrorKind::PositionLost.into_error(fault))?;
             if !has_more {
                 return Ok(());
             }
@@ -310,7 +310,7 @@ impl Poller {
         }
 
         // The limit guards against a server that never stops paging.
-        Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
+        Err(PollErrorKind::Unavailable.into_error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 
     /// Warns the operator if paging by time may have skipped objects.
@@ -323,36 +323,36 @@ impl Poller {
     }
 
     /// Stores the batch's objects as one document, then saves the polling position.
-    async fn store_batch(&self, state: &mut PollState, cursor: &mut PollCursor) -> Result<(), PollError> {
+    async fn publish_batch_and_save_position(&self, state: &mut PollState, cursor: &mut PollCursor) -> Result<(), PollError> {
         let pages = std::mem::take(&mut cursor.batch).pages;
         if pages.is_empty() {
             return Ok(());
         }
 
         let writer = self.writer.clone();
-        let account = self.publishing_account();
+        let account = self.build_publishing_account();
         let label = self.config.label;
         let task = cresset_tasks::spawn_blocking(move || {
             writer.publish_or_submit_envelope(&account, &merge_pages(&pages)?, label)
         });
-        let outcome = task.await.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
+        let outcome = task.await.map_err(|_| PollErrorKind::PositionLost.into_error("the poll was interrupted"))?;
         let receipt =
-            outcome.map_err(|error| PollErrorKind::PositionLost.error(sanitise_remote_text(&error.message)))?;
+            outcome.map_err(|error| PollErrorKind::PositionLost.into_error(sanitise_remote_text(&error.message)))?;
 
         state.record_result(&receipt);
         (state.added_after, state.resume) = cursor.position();
-        self.save(state).map_err(|error| PollErrorKind::PositionLost.wrap_error(&error))
+        self.save_state(state).map_err(|error| PollErrorKind::PositionLost.wrap_error(&error))
     }
 
     /// The account that publishes polled objects. Each source has its own, so that it cannot withdraw other sources' objects.
-    fn publishing_account(&self) -> Account {
+    fn build_publishing_account(&self) -> Account {
         let name = format!("taxii/{}", self.config.name);
         let organisation =
             Organisation { public_body: true, ..Organisation::new(derive_source_organisation_id(&name), &name) };
         Account { publishes: true, ..Account::for_connector(&name, organisation) }
     }
 
-    fn save(&self, state: &PollState) -> Result<(), StoreError> {
+    fn save_state(&self, state: &PollState) -> Result<(), StoreError> {
         self.states.set(&self.config.name, &serde_json::to_vec(state).unwrap_or_default())
     }
 }

@@ -41,11 +41,11 @@ pub(super) enum PollErrorKind {
 }
 
 impl PollErrorKind {
-    pub(super) fn error(self, message: impl Display) -> PollError {
+    pub(super) fn into_error(self, message: impl Display) -> PollError {
         PollError { cause: self, failure: Problem::new(message).into() }
     }
 
-    /// As [`Self::error`], with the hint of `error`.
+    /// As [`Self::into_error`], with the hint of `error`.
     pub(super) fn wrap_error(self, error: &impl Diagnostic) -> PollError {
         PollError { cause: self, failure: ConnectorFailure::new(error) }
     }
@@ -70,13 +70,13 @@ impl RemotePage {
     fn parse(OutboundResponse { status, headers, body }: OutboundResponse) -> Result<Self, PollError> {
         let body = if status == StatusCode::NO_CONTENT { b"{}".to_vec() } else { body };
         let envelope = Envelope::parse(&body)
-            .map_err(|error| PollErrorKind::Rejected.error(sanitise_remote_text(&error.message)))?;
+            .map_err(|error| PollErrorKind::Rejected.into_error(sanitise_remote_text(&error.message)))?;
         let objects = envelope.objects.len();
         let more = envelope.more;
         let next = envelope.next.filter(|next| !next.is_empty());
         if next.as_ref().is_some_and(|next| next.len() > NEXT_BYTES_MAX) {
             return Err(
-                PollErrorKind::Rejected.error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes"))
+                PollErrorKind::Rejected.into_error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes"))
             );
         }
 
@@ -101,7 +101,7 @@ impl RemoteCollection {
         Ok(Self {
             remote: OutboundClient::new(url, &config.egress())
                 .map_err(|error| PollErrorKind::Unavailable.wrap_error(&error))?,
-            authorization: load_authorization(config).map_err(|error| PollErrorKind::Unavailable.error(error))?,
+            authorization: load_authorization(config).map_err(|error| PollErrorKind::Unavailable.into_error(error))?,
         })
     }
 
@@ -119,7 +119,7 @@ impl RemoteCollection {
                 return block_in_place(|| RemotePage::parse(response));
             }
 
-            let error = response_error(&response);
+            let error = convert_error_response(&response);
             let may_retry = error.cause == PollErrorKind::Throttled && waits < WAITS_MAX;
             match error.failure.retry_after {
                 Some(pause) if may_retry && pause <= WAIT_MAX => tokio::time::sleep(pause).await,
@@ -131,7 +131,7 @@ impl RemoteCollection {
 
     /// Sends one request for the collection's objects.
     async fn request_objects(&self, query: &str) -> Result<OutboundResponse, PollError> {
-        let mut request = self.remote.request_with_query(Method::GET, "objects/", Some(query));
+        let mut request = self.remote.build_request_with_query(Method::GET, "objects/", Some(query));
         if let Some(value) = &self.authorization {
             request = request.header(AUTHORIZATION, value);
         }
@@ -173,7 +173,7 @@ fn load_authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, Stri
 
 /// Turns an HTTP error from a TAXII server that we poll into our own error. It has a message that quotes the
 /// server, a hint at which setting the operator should check, and any pause that the server asks for.
-fn response_error(response: &OutboundResponse) -> PollError {
+fn convert_error_response(response: &OutboundResponse) -> PollError {
     let text = quote_error_message(&response.body);
     let hint = match response.status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {

@@ -82,7 +82,7 @@ impl<'a> StixReadSession<'a> {
                 self.open.clear();
                 self.open_bytes = 0;
             }
-            self.open_bytes += document.bytes();
+            self.open_bytes += document.heap_bytes();
             self.open.insert(holder.slot.document, document.clone());
         }
         Ok(document)
@@ -116,7 +116,7 @@ impl<'a> StixReadSession<'a> {
         let mut all = Vec::with_capacity(terms.len());
         for documents in self.library.access.find_candidates_per_term(&terms)? {
             let candidates = documents.filter(|found| found.len() <= HOLDERS_MAX).unwrap_or_default();
-            all.push(self.filter_visible(candidates)?);
+            all.push(self.load_visible_newest_first(candidates)?);
         }
         Ok(all)
     }
@@ -130,10 +130,10 @@ impl<'a> StixReadSession<'a> {
 
         let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
         documents.extend(hint.filter(|document| !documents.contains(document)));
-        self.filter_visible(documents)
+        self.load_visible_newest_first(documents)
     }
 
-    fn filter_visible(
+    fn load_visible_newest_first(
         &mut self,
         documents: impl IntoIterator<Item = ObjectUuid>,
     ) -> Result<VisibleDocuments, StoreError> {

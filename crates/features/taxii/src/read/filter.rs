@@ -114,7 +114,7 @@ impl TaxiiFilter {
             "match[version]" => versions.extend(values),
             other => {
                 if let Some(field) = other.strip_prefix("match[").and_then(|rest| rest.strip_suffix(']')) {
-                    self.properties.add(field, value)?;
+                    self.properties.parse_and_add_condition(field, value)?;
                 }
             }
         }

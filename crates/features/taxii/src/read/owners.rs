@@ -20,7 +20,7 @@ impl StixReadSession<'_> {
     ) -> Result<Option<VisibleDocuments>, StoreError> {
         let others: VisibleDocuments =
             holders.iter().filter(|other| other.slot.document != holder.slot.document).cloned().collect();
-        let publisher = if others.is_empty() { None } else { self.seniority.owner(&holder.slot.document)? };
+        let publisher = if others.is_empty() { None } else { self.seniority.find_owner(&holder.slot.document)? };
         let Some(publisher) = publisher else { return Ok(Some(others)) };
 
         let owner = if can_have_owner(&object.id, object.time) { self.find_owner(&object.id, holders)? } else { None };
@@ -101,7 +101,7 @@ impl StixReadSession<'_> {
         let mut accepted = VisibleDocuments::new();
         let mut others = VisibleDocuments::new();
         for holder in holders {
-            match self.seniority.owner(&holder.slot.document)?.is_some_and(&accepts) {
+            match self.seniority.find_owner(&holder.slot.document)?.is_some_and(&accepts) {
                 true => accepted.push(holder),
                 false => others.push(holder),
             }

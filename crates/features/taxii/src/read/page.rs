@@ -116,11 +116,11 @@ impl StixReadSession<'_> {
     ) -> Result<CollectionPage, StoreError> {
         let page = CollectionPage::default();
         let mut search = PageBuilder { collection, filter, by_id: HashMap::new(), page, began: Instant::now() };
-        if filter.ids.is_empty() { self.walk_timeline(&mut search) } else { self.add_requested_ids(&mut search) }?;
+        if filter.ids.is_empty() { self.fill_page_from_timeline(&mut search) } else { self.fill_page_from_requested_ids(&mut search) }?;
         Ok(search.page)
     }
 
-    fn walk_timeline(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+    fn fill_page_from_timeline(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let mut after = search.filter.after;
         loop {
             let slots = self.library.timeline.load_slots_after(after)?;
@@ -133,7 +133,7 @@ impl StixReadSession<'_> {
             for (number, slot) in slots.iter().enumerate() {
                 let Some(holder) = self.find_visible_document(*slot)? else { continue };
                 if self.may_have_types(&holder, search.filter)? {
-                    self.add_document(&holder, search)?;
+                    self.fill_page_from_document(&holder, search)?;
                 }
                 if search.page.next.is_some() {
                     return self.plan_prefetch(slots.get(number + 1..).unwrap_or_default(), search);
@@ -154,7 +154,7 @@ impl StixReadSession<'_> {
     }
 
     /// Fills the page from the documents that have a requested id, in the order in which they were added.
-    fn add_requested_ids(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+    fn fill_page_from_requested_ids(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let TaxiiFilter { ids, after, .. } = search.filter;
         let mut by_date = BTreeMap::new();
         for id in ids {
@@ -165,7 +165,7 @@ impl StixReadSession<'_> {
 
         for (_, holder) in by_date.range(after.saturating_add(1)..) {
             if search.page.next.is_none() {
-                self.add_document(holder, search)?;
+                self.fill_page_from_document(holder, search)?;
             }
         }
         Ok(())
@@ -179,11 +179,11 @@ impl StixReadSession<'_> {
 
         let versions = &search.filter.versions;
         let needs_history = versions.all || versions.first || !versions.exact.is_empty();
-        if needs_history { Ok(holders) } else { self.select_newest_documents(search.collection, id, holders) }
+        if needs_history { Ok(holders) } else { self.select_holders_in_collection(search.collection, id, holders) }
     }
 
     /// The first `COMPARED_MAX` documents that have a copy of `id` in the collection.
-    fn select_newest_documents(
+    fn select_holders_in_collection(
         &mut self,
         collection: &Collection,
         id: &str,
@@ -233,7 +233,7 @@ impl StixReadSession<'_> {
 
     /// Adds the matching STIX objects of one stored document (`holder`) to a page of TAXII results. When the page
     /// is full or time has run out, `builder.page.next` is set to where the next page starts.
-    fn add_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+    fn fill_page_from_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
         // Skip the objects that earlier pages have covered.
@@ -273,7 +273,7 @@ impl StixReadSession<'_> {
             if batch.is_empty() {
                 break;
             }
-            has_red_object |= self.add_objects(holder, document, &batch, builder)?;
+            has_red_object |= self.fill_page_from_batch(holder, document, &batch, builder)?;
         }
         Ok(has_red_object)
     }
@@ -282,7 +282,7 @@ impl StixReadSession<'_> {
     /// positions in `document`, the content of `holder`. One is skipped if another document's copy is served
     /// instead. Returns whether any added object is TLP:RED, the most sensitive level, whose reading the caller
     /// must log.
-    fn add_objects(
+    fn fill_page_from_batch(
         &mut self,
         holder: &VisibleDocument,
         document: &Arc<StixDocumentView>,

@@ -113,12 +113,12 @@ pub(crate) struct PropertyFilters {
 
 impl PropertyFilters {
     /// Adds `match[field]=list`. An unknown field is ignored, as the specification allows and clients of 0.2.0 expect.
-    pub(super) fn add(&mut self, field: &str, list: &str) -> Result<(), HttpError> {
+    pub(super) fn parse_and_add_condition(&mut self, field: &str, list: &str) -> Result<(), HttpError> {
         let name = format!("match[{}]", field.chars().take(QUOTE_CHARS_MAX).collect::<String>());
         let Some((property, comparison)) = parse_condition(field) else { return Ok(()) };
         let wanted = self.conditions.entry((property, comparison)).or_default();
         for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
-            wanted.insert(property.parse(&name, text)?);
+            wanted.insert(property.parse_operand(&name, text)?);
             self.values += 1;
         }
 
@@ -167,7 +167,7 @@ fn parse_condition(field: &str) -> Option<(MatchProperty, Comparison)> {
 }
 
 impl MatchProperty {
-    fn parse(self, name: &str, text: &str) -> Result<Operand, HttpError> {
+    fn parse_operand(self, name: &str, text: &str) -> Result<Operand, HttpError> {
         let invalid = |expected: &str| HttpError::bad_request(format!("Invalid `{name}`: expected {expected}."));
         let lower = text.to_lowercase();
         match self {

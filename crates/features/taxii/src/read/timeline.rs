@@ -134,7 +134,7 @@ impl Timeline {
         // Only for speed: load the rows of all changed documents in advance.
         let slots = self.rows.prefetch(changed.iter().map(document_key));
         let mut seen = BTreeSet::new();
-        let _prefetch = slots.and(self.access.prefetch(&changed));
+        let _prefetch = slots.and(self.access.prefetch_current_versions(&changed));
 
         // Handle each document once, even if it is listed several times.
         for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
@@ -174,7 +174,7 @@ impl Timeline {
         writes: &mut TimelineWrites,
     ) -> Result<(), StoreError> {
         let old_slot = self.load_slot(document)?;
-        let live = self.access.live_version(document)?;
+        let live = self.access.load_live_version(document)?;
 
         // A document without new content stays where it is, so that clients do not fetch it again.
         if !is_released && self.try_keep_slot(document, old_slot, live.as_ref(), writes)? {
@@ -194,7 +194,7 @@ impl Timeline {
         // Move the document to the end of the timeline, where polling clients find it.
         let new_slot = self.allocate_slot(*end, &live);
         *end = new_slot.last;
-        write_slot(document, &new_slot, writes);
+        queue_slot_writes(document, &new_slot, writes);
 
         // Schedule another move for when the embargo ends. Fixed-width hex makes these keys sort by time.
         if let Some(ends) = live.embargo_ends {
@@ -221,7 +221,7 @@ impl Timeline {
         let is_revocation =
             slot.version < object.version && self.access.first_version_with_content(&live.handle)? <= slot.version;
         if is_revocation {
-            write_slot(document, &TimelineSlot { version: object.version, leaf: object.index, ..slot }, writes);
+            queue_slot_writes(document, &TimelineSlot { version: object.version, leaf: object.index, ..slot }, writes);
         }
         Ok(is_revocation)
     }
@@ -256,7 +256,7 @@ impl Timeline {
 }
 
 /// Adds to `writes` the rows that store a slot under its date and under its document.
-fn write_slot(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut TimelineWrites) {
+fn queue_slot_writes(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut TimelineWrites) {
     let row = codec::encode(slot);
     writes.push((date_key(slot), Some(row.clone())));
     writes.push((document_key(document), Some(row)));

@@ -26,7 +26,7 @@ async fn a_red_object_in_a_green_envelope_reaches_nobody() {
     let router = cresset_gateway::build_api_router(&peer, None, &[Arc::new(TaxiiGateway::new(&peer, &[]))]);
     let server = cresset_gateway::outbound::fixture::TestServer::start(router);
     let remote = cresset_gateway::outbound::OutboundClient::new(&server.url(), &server.egress()).unwrap();
-    let request = remote.request(axum::http::Method::GET, "taxii2/cti/collections/all/objects/");
+    let request = remote.build_request(axum::http::Method::GET, "taxii2/cti/collections/all/objects/");
     let page = remote.send(request.bearer_auth(&cleared), 1 << 20).await.unwrap().body;
     let mut found = column(&serde_json::from_slice::<Value>(&page).unwrap()["objects"], "id");
     found.retain(|id| id.starts_with("indicator"));

@@ -117,7 +117,7 @@ async fn a_hidden_object_is_neither_revealed_nor_replaced() {
     }
     let waiting = submissions.list_pending().unwrap();
     let taken: Vec<bool> =
-        waiting.iter().map(|(number, one)| submissions.is_owned_by_others(*number, one).unwrap()).collect();
+        waiting.iter().map(|(number, one)| submissions.conflicts_with_other_owner(*number, one).unwrap()).collect();
     assert_eq!(taken, [true, false, true]);
     assert!(bench.approval_error().await.contains(&id(1)));
 }

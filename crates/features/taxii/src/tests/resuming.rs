@@ -125,8 +125,8 @@ async fn a_stopped_server_is_reported_and_nothing_is_lost() {
     let source = SourceConfig { every: 1, ..source(&server, "/feed") };
     let gateway = Arc::new(TaxiiGateway::new(&bench.hub.context, &[source]));
     let stop = CancellationToken::new();
-    let running = cresset_tasks::spawn(gateway.clone().run(stop.clone()));
-    let health = || gateway.targets().remove(0);
+    let running = cresset_tasks::spawn(gateway.clone().run_background_work(stop.clone()));
+    let health = || gateway.connector_statuses().remove(0);
     let outage = async {
         while health().error.is_none() {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -162,5 +162,5 @@ async fn a_page_of_one_time_without_next_shows_in_the_health() {
     let (server, _) = scripted(vec![page(&green([1, 2]), [1, 1], true, None), page(&green([4]), [2, 2], false, None)]);
     let gateway = TaxiiGateway::new(&bench.hub.context, &[source(&server, "/feed")]);
     assert_eq!(gateway.pollers()[0].poll(false).await.unwrap().state.added, 3);
-    assert!(gateway.targets().remove(0).error.unwrap().to_string().contains("may be missing"));
+    assert!(gateway.connector_statuses().remove(0).error.unwrap().to_string().contains("may be missing"));
 }

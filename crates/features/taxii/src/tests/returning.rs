@@ -32,7 +32,7 @@ async fn an_erased_value_is_refused_under_any_id() {
     let reason = "request 7".to_owned();
     let request =
         SubjectEraseRequest { value, rest: RemainderAction::Republish, reason, objects, items: Default::default() };
-    block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
+    block_in_place(|| bench.hub.context.subjects.erase_or_correct_value(&request, 1_001)).unwrap();
     let mut renamed = indicator(1, GREEN);
     renamed["id"] = id(9).into();
     let status = bench.add_as(&bench.writer, &[green(1..4), vec![renamed]].concat()).await;
@@ -48,7 +48,7 @@ async fn what_a_refused_object_restricts_is_refused_with_it() {
     let reason = "request 7".to_owned();
     let request =
         SubjectEraseRequest { value, rest: RemainderAction::Republish, reason, objects, items: Default::default() };
-    block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
+    block_in_place(|| bench.hub.context.subjects.erase_or_correct_value(&request, 1_001)).unwrap();
     let mut report = red_report(2);
     report["description"] = "Seen at beacon1.example.org".into();
     let status = bench.add_as(&bench.writer, &[report, unmarked(2), indicator(3, GREEN)]).await;

@@ -95,7 +95,7 @@ async fn a_constituent_publishes_nothing_without_an_operator() {
 
     let bench = bench.restart().await;
     let submissions = &bench.hub.context.submissions;
-    submissions.refuse(submissions.list_pending().unwrap()[0].0).unwrap();
+    submissions.reject_and_destroy(submissions.list_pending().unwrap()[0].0).unwrap();
     bench.approve().await;
     assert_eq!(column(&bench.status(key, &refused).await.json()["failures"], "id"), ids([9]));
     assert_eq!(column(&bench.status(key, &approved).await.json()["successes"], "id"), ids(1..3));

@@ -86,14 +86,14 @@ impl TaxiiWriter {
         reader: &Reader<'_>,
         validation: &mut EnvelopeValidation<'_>,
     ) -> Result<AddObjectsResult> {
-        let first_attempt = self.store_validated_objects(account, reader, validation);
+        let first_attempt = self.publish_or_submit_new_objects(account, reader, validation);
         if !is_invalid_input_error(&first_attempt) {
             return first_attempt;
         }
 
         // Drop the objects at fault, and try once more.
-        self.refuse_invalid(validation);
-        match self.store_validated_objects(account, reader, validation) {
+        self.refuse_unparsable_objects(validation);
+        match self.publish_or_submit_new_objects(account, reader, validation) {
             // The rest is still invalid as a whole, so every object fails with that reason.
             Err(error) if error.kind == ErrorKind::Invalid => {
                 validation.refuse_matching(|_| Some(&error.message));
@@ -113,7 +113,7 @@ impl TaxiiWriter {
     }
 
     /// Parses each object separately, because only the format's parser finds some errors and it stops at the first.
-    pub(super) fn refuse_invalid(&self, admission: &mut EnvelopeValidation<'_>) {
+    pub(super) fn refuse_unparsable_objects(&self, admission: &mut EnvelopeValidation<'_>) {
         let label = admission.label;
         admission.refuse_matching(|object| {
             let parsed = self.build_trial_draft(&[object.json], label).and_then(|draft| self.parse_draft(&draft));
@@ -142,7 +142,7 @@ impl TaxiiWriter {
     /// Stores the STIX objects that a client has posted, and that passed validation, as one new document. Clients
     /// often resend objects, so nothing is stored if the account can already read all of them. Returns which were
     /// added and which were known, with any warning for the client.
-    fn store_validated_objects(
+    fn publish_or_submit_new_objects(
         &self,
         account: &Account,
         reader: &Reader<'_>,

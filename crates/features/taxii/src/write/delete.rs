@@ -114,7 +114,7 @@ impl TaxiiWriter {
     ) -> Result<()> {
         // If the new document is published already, the hub has dealt with the published earlier versions.
         let no_ids = BTreeSet::new();
-        let is_pending = self.publisher.known_versions(&new.uuid)?.is_empty();
+        let is_pending = self.publisher.list_known_versions(&new.uuid)?.is_empty();
         let changed = if is_pending { changed } else { &no_ids };
 
         // Most additions affect no earlier version, so avoid taking the lock.
@@ -204,7 +204,7 @@ impl TaxiiWriter {
         }
 
         if !published_ids.is_empty() {
-            documents.extend(self.find_published_documents(account, reader, published_ids)?);
+            documents.extend(self.find_own_published_documents(account, reader, published_ids)?);
         }
         Ok(documents)
     }
@@ -212,7 +212,7 @@ impl TaxiiWriter {
     /// Finds the published STIX documents from which the account may delete objects with these `ids`: those that
     /// its own organisation has added at this hub. Each comes with the content that the account may see. They are
     /// only candidates, so the caller must still look for the ids in them.
-    fn find_published_documents(
+    fn find_own_published_documents(
         &self,
         account: &Account,
         reader: &Reader<'_>,
@@ -231,7 +231,7 @@ impl TaxiiWriter {
             let uuid = handle.object.uuid;
 
             // Skip other organisations' documents.
-            let Some(owner) = self.find_own_record(account, &uuid)? else { continue };
+            let Some(owner) = self.find_owner_in_same_organisation(account, &uuid)? else { continue };
 
             // The account that added a document sees all of it. Its colleagues see only what the sharing rules
             // allow.
@@ -270,7 +270,7 @@ impl TaxiiWriter {
         let withdrawn: Vec<_> = affected.iter().map(|(document, _)| document.uuid).collect();
         let mut planned = Vec::new();
         for (document, versions) in affected {
-            planned.push((document, self.build_remainder(document, &versions, &withdrawn)?));
+            planned.push((document, self.build_and_claim_remainder(document, &versions, &withdrawn)?));
         }
 
         // Only now replace the documents.
@@ -318,7 +318,7 @@ impl TaxiiWriter {
     /// Builds the STIX bundle that replaces `document` when some of its objects are deleted: everything except the
     /// `removed` ids and versions. Returns `None` if nothing is left, and fails if the deletion would let a
     /// remaining object be shared more widely. `withdrawn` lists all documents that the same deletion affects.
-    fn build_remainder(
+    fn build_and_claim_remainder(
         &self,
         document: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,

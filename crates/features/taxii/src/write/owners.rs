@@ -42,7 +42,7 @@ impl TaxiiWriter {
         for conflict in replaced {
             // No real conflict: the object is this organisation's, but a restore from backup lost that record,
             // which is now repaired.
-            if self.restore_ownership(account, &conflict.object, conflict.owner)? {
+            if self.try_restore_ownership(account, &conflict.object, conflict.owner)? {
                 continue;
             }
 
@@ -63,7 +63,7 @@ impl TaxiiWriter {
     }
 
     /// Gives a document back to the account's organisation if a restore has lost that record. Returns whether it did.
-    fn restore_ownership(&self, account: &Account, document: &ObjectUuid, owner: Owner) -> Result<bool> {
+    fn try_restore_ownership(&self, account: &Account, document: &ObjectUuid, owner: Owner) -> Result<bool> {
         let is_own = owner == Owner::Operator && self.publisher.was_minted_for(document, &account.organisation.uuid);
         if is_own {
             self.publisher.assign_to_organisation(document, &account.organisation.uuid)?;
@@ -100,7 +100,7 @@ impl TaxiiWriter {
             return markings;
         }
 
-        self.refuse_invalid(admission);
+        self.refuse_unparsable_objects(admission);
         self.compute_markings(admission)
     }
 

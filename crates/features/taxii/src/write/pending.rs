@@ -32,7 +32,7 @@ impl TaxiiWriter {
 
             let native = match queue {
                 PendingLocation::Hold(number) => hold::load_document(&self.publisher, number)?.unwrap_or_default(),
-                PendingLocation::Review(number) => self.submissions.document(number)?,
+                PendingLocation::Review(number) => self.submissions.read_document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
                 let parameters = PublishParameters::default();
@@ -57,7 +57,7 @@ impl TaxiiWriter {
     pub(super) fn cancel_pending(&self, queue: PendingLocation) -> Result<()> {
         match queue {
             PendingLocation::Hold(number) => Ok(hold::cancel(&self.publisher, number).map(drop)?),
-            PendingLocation::Review(number) => self.submissions.refuse(number),
+            PendingLocation::Review(number) => self.submissions.reject_and_destroy(number),
         }
     }
 }

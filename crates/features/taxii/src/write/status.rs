@@ -67,7 +67,7 @@ impl TaxiiStatusStore {
         Self { context: context.clone(), rows: context.storage.key_value_store(Dataset::TaxiiStatuses).to_encrypted() }
     }
 
-    pub(crate) fn create(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource> {
+    pub(crate) fn store_receipt_and_build_status(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource> {
         let id = Uuid::new_v4();
         let expires = self.context.hub.now().0.saturating_add(KEPT_S);
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
@@ -79,7 +79,7 @@ impl TaxiiStatusStore {
         self.build_status(id, receipt)
     }
 
-    pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>> {
+    pub(crate) fn load_current_status(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>> {
         self.rows
             .get_json(&format!("{RECEIPTS}{account}/{id}"))?
             .map(|receipt| self.build_status(id, receipt))
@@ -148,7 +148,7 @@ impl TaxiiStatusStore {
 
         let held = self.context.publisher.list_held().map_err(ServiceError::internal)?;
         let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
-        if !self.context.publisher.known_versions(&uuid)?.is_empty() {
+        if !self.context.publisher.list_known_versions(&uuid)?.is_empty() {
             return Ok(DocumentState::Published);
         }
         Ok(if is_held { DocumentState::OnHold } else { DocumentState::Discarded })

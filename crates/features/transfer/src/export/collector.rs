@@ -73,12 +73,12 @@ enum AddObjectOutcome {
 impl ExportCollector<'_, '_> {
     /// Processes pending work, most urgent first. `sweeps` requests a full scan, unless one is running.
     pub(super) fn collect_next_file_contents(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
-        let mut positions = self.load_feed_positions(sweeps)?;
+        let mut positions = self.load_positions_and_schedule_scan(sweeps)?;
         let access = self.access;
         let removals = access.resume_feed(&positions.removals, REMOVALS_PAGE)?.only_removals();
-        let is_complete = self.follow_feed(removals, &mut positions.removals)?
-            && self.follow_feed(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
-            && self.process_resend()?
+        let is_complete = self.collect_objects_from_feed(removals, &mut positions.removals)?
+            && self.collect_objects_from_feed(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
+            && self.collect_newest_resend()?
             && self.collect_due_objects()?
             && self.continue_full_scan(&mut positions)?;
 
@@ -91,7 +91,7 @@ impl ExportCollector<'_, '_> {
         let Some(cursor) = &mut positions.sweep else { return Ok(true) };
         let access = self.access;
 
-        let is_complete = self.follow_feed(access.resume_feed(cursor, PAGE)?, cursor)?;
+        let is_complete = self.collect_objects_from_feed(access.resume_feed(cursor, PAGE)?, cursor)?;
         if is_complete {
             positions.sweep = None;
             positions.swept = self.now;
@@ -100,7 +100,7 @@ impl ExportCollector<'_, '_> {
     }
 
     /// Where to continue in the change feed. A new transfer starts at the end, and finds older objects by a lower-priority scan.
-    fn load_feed_positions(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
+    fn load_positions_and_schedule_scan(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
         let mut positions = match self.ledger.state.positions.clone() {
             Some(positions) => positions,
             None => {
@@ -121,7 +121,7 @@ impl ExportCollector<'_, '_> {
     }
 
     /// Advances a position in the feed, page by page. Returns whether it reached the end.
-    fn follow_feed(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
+    fn collect_objects_from_feed(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
         for page in feed {
             let page = page?;
             if !self.collect_objects_until_full(&page.objects())? {
@@ -137,7 +137,7 @@ impl ExportCollector<'_, '_> {
 
     /// Processes the newest resend first, since it may replace a file that just failed. No cursor is needed, because examined
     /// objects are removed from the file index. Returns whether all resends are done.
-    fn process_resend(&mut self) -> Result<bool, ServiceError> {
+    fn collect_newest_resend(&mut self) -> Result<bool, ServiceError> {
         let Some(files) = self.ledger.state.resends.last().copied() else { return Ok(true) };
         let objects = self.ledger.list_objects_in_files(files, ITEMS_MAX)?;
         if self.collect_objects_until_full(&objects)? && objects.len() < ITEMS_MAX {
@@ -154,7 +154,7 @@ impl ExportCollector<'_, '_> {
     /// Returns whether all objects were examined before the file had to be closed.
     fn collect_objects_until_full(&mut self, objects: &[ObjectUuid]) -> Result<bool, ServiceError> {
         for objects in objects.chunks(PAGE) {
-            let _prefetch = (self.access.prefetch(objects), self.ledger.prefetch(objects));
+            let _prefetch = (self.access.prefetch_current_versions(objects), self.ledger.prefetch(objects));
             for uuid in objects {
                 let items = self.gathered.objects + self.gathered.withdrawals;
                 let is_closed = items >= ITEMS_MAX || (items > 0 && self.started.elapsed() >= GATHER_MAX);
@@ -190,7 +190,7 @@ impl ExportCollector<'_, '_> {
 
         // Send the withdrawals that the receiver lacks, then any new content, and record both in the ledger.
         let mut entry = ExportEntry { delivered, due: examined.reassess_at, ..old.clone() };
-        self.resend_if_lost(uuid, &old, &mut entry)?;
+        self.mark_lost_and_repeat_withdrawals(uuid, &old, &mut entry)?;
         for withdrawal in withdrawals {
             if !entry.has_covering_withdrawal(&withdrawal) {
                 self.add_withdrawal(uuid, &mut entry, withdrawal)?;
@@ -199,7 +199,7 @@ impl ExportCollector<'_, '_> {
 
         // Content that does not fit is postponed to the next file.
         let has_room = match examined.offer {
-            Some(offer) if entry.needs_view(&offer.disclosure) => self.send_or_postpone(uuid, &mut entry, offer)?,
+            Some(offer) if entry.needs_view(&offer.disclosure) => self.add_or_postpone_offer(uuid, &mut entry, offer)?,
             _ => true,
         };
         self.ledger.replace_entry(uuid, &old, &entry);
@@ -211,7 +211,7 @@ impl ExportCollector<'_, '_> {
         // After a restore, the receiver may hold a version that the ledger has no record of.
         let mut delivered = old.delivered.clone();
         if let Some(lost) = self.ledger.state.lost
-            && let Some(version) = self.reader.find_possibly_delivered(uuid, &delivered, lost.published_until())?
+            && let Some(version) = self.reader.find_possibly_delivered_version(uuid, &delivered, lost.published_until())?
         {
             delivered.record_transfer(version);
         }
@@ -219,7 +219,7 @@ impl ExportCollector<'_, '_> {
     }
 
     /// If the object's last file is being resent, marks its content as lost and repeats the withdrawals of the lost files.
-    fn resend_if_lost(
+    fn mark_lost_and_repeat_withdrawals(
         &mut self,
         uuid: &ObjectUuid,
         old: &ExportEntry,
@@ -245,7 +245,7 @@ impl ExportCollector<'_, '_> {
 
     /// Tries to add the receiver's view of an object to the file, and records the outcome in its ledger `entry`.
     /// Returns `false` if the file is full.
-    fn send_or_postpone(
+    fn add_or_postpone_offer(
         &mut self,
         uuid: &ObjectUuid,
         entry: &mut ExportEntry,
@@ -267,11 +267,11 @@ impl ExportCollector<'_, '_> {
             // The receiver would reject objects of this origin hub. If a roster reinstates it, a full scan finds the object again.
             return Ok(true);
         };
-        self.record_outcome(uuid, entry, offer, outcome)
+        self.record_outcome_or_withdraw(uuid, entry, offer, outcome)
     }
 
     /// Records in the ledger `entry` that an object was sent, or when to try again. Returns `false` if the file is full.
-    fn record_outcome(
+    fn record_outcome_or_withdraw(
         &mut self,
         uuid: &ObjectUuid,
         entry: &mut ExportEntry,

@@ -74,7 +74,7 @@ pub(super) struct ExportConnector(pub(super) Arc<ExportJob>);
 impl Connector for ExportConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         let permit = self.0.context.access.acquire_permit(ReadLane::Bulk).await.map_err(Problem::new)?;
-        block_in_place(|| self.0.run_step(permit))
+        block_in_place(|| self.0.export_and_update_status(permit))
     }
 }
 
@@ -143,7 +143,7 @@ impl ExportJob {
     }
 
     /// Runs one step, holding `permit` while objects are read. Blocking.
-    pub(super) fn run_step<P>(&self, permit: P) -> Result<StepProgress, ConnectorFailure> {
+    pub(super) fn export_and_update_status<P>(&self, permit: P) -> Result<StepProgress, ConnectorFailure> {
         let mut memory = self.memory.lock();
         let key = self.config.validate_and_read_key(&self.earlier)?;
         let open = || ExportLedger::open(&self.context.storage, &key.receiver);
@@ -185,7 +185,7 @@ impl ExportJob {
         // Read the membership before the chain of rosters (signed member lists). If a new roster reinstates a hub in
         // between, that hub's objects must not be sent before the roster is.
         let membership = log.membership.snapshot();
-        let (chain, permissions) = self.load_permissions(key, &mut ledger.state)?;
+        let (chain, permissions) = self.resolve_chain_and_permissions(key, &mut ledger.state)?;
         self.update_permission_status(&permissions, memory);
 
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
@@ -227,7 +227,7 @@ impl ExportJob {
         let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
         let file =
             OutgoingFile { key, link: permissions.link, chain: &chain, directory: &directory, checkpoints, gathered };
-        self.write_if_needed(file, rosters, now, ledger, memory)?;
+        self.write_transfer_file_if_needed(file, rosters, now, ledger, memory)?;
         ledger.commit()?;
         memory.has_swept = true;
         Ok(progress)
@@ -255,7 +255,7 @@ impl ExportJob {
     }
 
     /// Returns the current roster chain, and what may be sent to the receiver under it.
-    fn load_permissions(
+    fn resolve_chain_and_permissions(
         &self,
         key: &ReceiverKey,
         state: &mut ExportState,
@@ -273,7 +273,7 @@ impl ExportJob {
             accounts: &accounts,
             receiver_suspension,
         };
-        let permissions = inputs.resolve_permissions(state)?;
+        let permissions = inputs.resolve_and_remember_permissions(state)?;
         Ok((chain, permissions))
     }
 
@@ -294,7 +294,7 @@ impl ExportJob {
     /// Writes the collected transfer `file` if it has anything new, completes a resend, or is due as a heartbeat
     /// that shows the receiver that the link is alive. Otherwise drops it. `rosters` says which versions of our
     /// member list the receiver will have afterwards, and `ledger` is the record of what was sent.
-    fn write_if_needed(
+    fn write_transfer_file_if_needed(
         &self,
         mut file: OutgoingFile<'_>,
         rosters: SentRosters,
@@ -332,7 +332,7 @@ impl ExportJob {
         let configured = || self.config.partner.clone().unwrap_or_else(|| self.config.name.clone());
         status.partner = (permissions.link == PartnerLinkKind::Bridge)
             .then(|| permissions.partner.clone().unwrap_or_else(configured));
-        let ceiling = if permissions.paused.is_none() { permissions.boundary.ceiling() } else { None };
+        let ceiling = if permissions.paused.is_none() { permissions.boundary.tlp_ceiling() } else { None };
         status.ceiling = ceiling.map(|tlp| tlp.to_string());
         status.paused.clone_from(&permissions.paused);
     }

@@ -248,9 +248,9 @@ impl ExportLedger {
     }
 
     /// Returns the earlier withdrawals to repeat in the next file, and deletes expired ones as it finds them.
-    pub(super) fn select_withdrawals_to_repeat(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
+    pub(super) fn select_repeats_and_prune_expired(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
         let mut repeats = Vec::new();
-        for (name, value) in self.read_rows_to_repeat()? {
+        for (name, value) in self.read_repeats_and_advance_cursor()? {
             // The row's name holds the complement of the time, so that the newest sort first.
             let has_expired =
                 parse_index_key(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
@@ -265,7 +265,7 @@ impl ExportLedger {
     }
 
     /// Reads the rows of the newest withdrawals, and of the older ones whose turn it is.
-    fn read_rows_to_repeat(&mut self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+    fn read_repeats_and_advance_cursor(&mut self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         // The newest withdrawals are in every file. Reading one row more shows whether there are older ones.
         let mut rows = self.rows.read_range(REPEATED, "", REPEATS + 1)?;
         if rows.len() > REPEATS

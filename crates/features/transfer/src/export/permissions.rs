@@ -41,7 +41,7 @@ impl PermissionInputs<'_> {
     /// (our signed member list), which sets the boundary on what may cross, and the local account that reads the
     /// objects. Valid settings are remembered in `state`, so that withdrawals can still be sent if they later
     /// become invalid.
-    pub(super) fn resolve_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
+    pub(super) fn resolve_and_remember_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
 
@@ -49,7 +49,7 @@ impl PermissionInputs<'_> {
         let link = PartnerLinkKind::for_hub(hub);
 
         // The stored boundary changes only while the roster's entry is valid.
-        let (partner, roster_problem) = match self.find_partner(link, state) {
+        let (partner, roster_problem) = match self.find_and_validate_partner(link, state) {
             Ok(partner) => {
                 state.boundary = Some(choose_boundary(link, partner.as_ref()));
                 (partner, None)
@@ -63,7 +63,7 @@ impl PermissionInputs<'_> {
         };
 
         // Look up the account's access rights, and decide whether sending must pause.
-        let (principal, account_problem) = self.resolve_principal(state)?;
+        let (principal, account_problem) = self.resolve_and_pin_account(state)?;
         let problem = roster_problem.or(account_problem);
         let paused = self.find_pause_reason(partner.as_ref(), problem.as_ref());
 
@@ -81,7 +81,7 @@ impl PermissionInputs<'_> {
     /// Returns the most important reason why only withdrawals may be sent, if there is any.
     fn find_pause_reason(&self, partner: Option<&Partner>, problem: Option<&Problem>) -> Option<String> {
         let ended = partner.filter(|partner| !partner.is_in_force(self.log.now()));
-        if let Err(halt) = self.log.may_release() {
+        if let Err(halt) = self.log.check_release_allowed() {
             return Some(halt.to_string());
         }
         if let Some(problem) = problem {
@@ -95,7 +95,7 @@ impl PermissionInputs<'_> {
 
     /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
     /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
-    fn find_partner(&self, link: PartnerLinkKind, state: &ExportState) -> Result<Option<Partner>, Problem> {
+    fn find_and_validate_partner(&self, link: PartnerLinkKind, state: &ExportState) -> Result<Option<Partner>, Problem> {
         if self.receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
@@ -119,7 +119,7 @@ impl PermissionInputs<'_> {
     }
 
     /// Resolves the account whose data is sent; `None` if it is revoked. An unknown name may be a typo, so it revokes nothing.
-    fn resolve_principal(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+    fn resolve_and_pin_account(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
         let problem =

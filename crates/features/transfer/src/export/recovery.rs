@@ -51,7 +51,7 @@ pub(super) fn replay_next_page(
 
     // Schedule a resend of the files that were written after the backup.
     if is_done {
-        resend_unrecorded_files(&mut ledger.state, local, directory);
+        schedule_resend_of_unrecorded_files(&mut ledger.state, local, directory);
     }
     ledger.commit()?;
     Ok(is_done)
@@ -67,7 +67,7 @@ fn list_own_logs(local: &LocalLog) -> Vec<LogId> {
 }
 
 /// Schedules a resend of any files that were written after the ledger's backup, and records that period as lost.
-fn resend_unrecorded_files(state: &mut ExportState, local: &LocalLog, directory: &ExportDirectory<'_>) {
+fn schedule_resend_of_unrecorded_files(state: &mut ExportState, local: &LocalLog, directory: &ExportDirectory<'_>) {
     // A hub without peers cannot recover its log, but the files may still be in the directory.
     while directory.has_file(state.number + 1) {
         state.number += 1;

@@ -52,7 +52,7 @@ impl TransferFileWriter<'_> {
 
         // Repeat earlier withdrawals, in case their file was lost. `fills` is the range of files whose resend this
         // file completes.
-        draft.repeat_withdrawals(ledger.select_withdrawals_to_repeat(time)?);
+        draft.repeat_withdrawals(ledger.select_repeats_and_prune_expired(time)?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.finalise_with_log_records(&header).map_err(Problem::new)?;
 
@@ -62,7 +62,7 @@ impl TransferFileWriter<'_> {
 
         // The file contains proofs that it was logged, so log it first. If that fails, note the log's size, so that no
         // retry adds more records until these are signed.
-        let records = checkpoints.append_transfer_records(closed.records()).inspect_err(|_| {
+        let records = checkpoints.append_and_prove_transfer_records(closed.records()).inspect_err(|_| {
             *unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
         })?;
         self.write_encrypted_file(&closed, &records, &checkpoints, &on_success, &partial).map_err(
@@ -88,7 +88,7 @@ impl TransferFileWriter<'_> {
 
     /// Fails if an emergency stop has come meanwhile. It holds back objects, but not withdrawals.
     fn check_emergency_stop(&self, number: u64, objects: usize) -> Result<(), ConnectorFailure> {
-        if let Err(reason) = self.log.may_release()
+        if let Err(reason) = self.log.check_release_allowed()
             && objects > 0
         {
             return Err(Problem::new(format!("file {number} was not written: {reason}")).into());

@@ -67,7 +67,7 @@ impl Importer<'_> {
         changes.heads = Some(&file.heads);
         self.rows.save_state_and_changes(&state, changes)?;
 
-        if is_needed { self.apply_items(file, state) } else { Ok(()) }
+        if is_needed { self.apply_items_and_record_file(file, state) } else { Ok(()) }
     }
 
     /// Reduces a new file to the items that are to be applied, and returns the records to store for them.
@@ -83,7 +83,7 @@ impl Importer<'_> {
         // Files can arrive out of order, and an older one must not undo a newer one.
         let position =
             FilePosition { sender: file.sender.hub, run: sender.numbering.run, number: file.number, time: file.time.0 };
-        let publications = blind::resolve_withdrawals(self.rows, file, position)?;
+        let publications = blind::resolve_withdrawals_and_filter_objects(self.rows, file, position)?;
         let histories = self.drop_superseded_items(file, position, &sender.numbering)?;
         Ok(ImportChanges { publications, histories, ..ImportChanges::default() })
     }
@@ -103,7 +103,7 @@ impl Importer<'_> {
     }
 
     /// Applies a file's withdrawals, publishes its objects, and then marks the file as imported.
-    fn apply_items(&self, mut file: Transfer, mut state: PartnerImportState) -> Result<(), ServiceError> {
+    fn apply_items_and_record_file(&self, mut file: Transfer, mut state: PartnerImportState) -> Result<(), ServiceError> {
         // Officers can renew an agreement or a roster. A file with objects that are barred until then stays marked as
         // missing, to prompt a resend.
         let is_temporary = |barred| matches!(barred, TransferDenial::Ended | TransferDenial::RosterExpired);

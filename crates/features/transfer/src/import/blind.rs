@@ -12,13 +12,13 @@ const CHUNK: usize = 1_024;
 
 /// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows
 /// to store.
-pub(super) fn resolve_withdrawals(
+pub(super) fn resolve_withdrawals_and_filter_objects(
     store: &PartnerStore,
     file: &mut Transfer,
     position: FilePosition,
 ) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
-    resolve_digests(store, file, position, &mut changed)?;
+    resolve_withdrawals_by_digest(store, file, position, &mut changed)?;
     record_or_drop_arrivals(store, file, position, &mut changed)?;
     Ok(changed)
 }
@@ -26,7 +26,7 @@ pub(super) fn resolve_withdrawals(
 /// Resolves a partner's blind withdrawals. A sender that was restored from backup may have to take back an object
 /// that it knows only by digest. If that object has arrived here, an ordinary withdrawal is added to `file`. An
 /// unknown digest goes into `changed` with this file's `position`, for the caller to store.
-fn resolve_digests(
+fn resolve_withdrawals_by_digest(
     store: &PartnerStore,
     file: &mut Transfer,
     position: FilePosition,

@@ -69,7 +69,7 @@ impl ImportDirectory {
 
     /// Lists the transfer files that are due to be read, and deletes the rejected files for which `is_kept` is
     /// false.
-    pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<IncomingFiles> {
+    pub(super) fn list_due_and_prune_rejected(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<IncomingFiles> {
         let mut listing = IncomingFiles::default();
 
         // Rebuild the list of waiting files, so that those that have disappeared are forgotten.
@@ -85,7 +85,7 @@ impl ImportDirectory {
                 }
             } else if is_importable_file_name(&name) {
                 let waiting = previously_waiting.remove(&name);
-                self.list_transfer_file(&mut listing, name, stamp, waiting, now);
+                self.count_and_queue_if_due(&mut listing, name, stamp, waiting, now);
             }
         }
 
@@ -93,7 +93,7 @@ impl ImportDirectory {
     }
 
     /// Counts a transfer file, and lists it as due unless it is still waiting for its next attempt.
-    fn list_transfer_file(
+    fn count_and_queue_if_due(
         &mut self,
         listing: &mut IncomingFiles,
         name: String,
@@ -162,7 +162,7 @@ impl ImportDirectory {
     }
 
     /// Schedules an immediate retry of the files that are blocked by a problem, not merely incomplete.
-    pub(super) fn retry_blocked_files(&mut self) {
+    pub(super) fn mark_blocked_files_due(&mut self) {
         self.waiting.values_mut().filter(|waiting| waiting.problem.is_some()).for_each(|waiting| waiting.due = 0);
     }
 
@@ -194,7 +194,7 @@ mod tests {
         fs::create_dir(path("7.transfer")).unwrap();
         std::os::unix::fs::symlink(path("notes.set-aside"), path("8.transfer")).unwrap();
         let mut directory = ImportDirectory::new(folder.path().to_owned());
-        let listing = directory.list(0, |name| name.starts_with('4')).unwrap();
+        let listing = directory.list_due_and_prune_rejected(0, |name| name.starts_with('4')).unwrap();
         assert_eq!(Vec::from_iter(listing.due.into_keys()), ["1.transfer"]);
         assert_eq!(Vec::from_iter(listing.set_aside), ["4.transfer.set-aside"]);
         assert!(!path("5.transfer.set-aside").exists() && fs::read_dir(folder.path()).unwrap().count() == 8);

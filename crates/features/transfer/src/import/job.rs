@@ -146,12 +146,12 @@ impl ImportJob {
 
     /// Retries blocked files after a new roster, or a change of the emergency stop or the sender's suspension.
     fn retry_if_conditions_changed(&self, work: &mut ImportWorkState, roster: RosterVersion) {
-        let may_release = self.log.may_release().is_ok();
+        let may_release = self.log.check_release_allowed().is_ok();
         let is_sender_suspended = self.status.lock().paused.is_some();
         let conditions = (roster, may_release, is_sender_suspended);
         if work.retry_conditions != conditions {
             work.retry_conditions = conditions;
-            work.directory.retry_blocked_files();
+            work.directory.mark_blocked_files_due();
         }
     }
 
@@ -167,7 +167,7 @@ impl ImportJob {
         stop: &CancellationToken,
     ) -> Result<StepProgress, ServiceError> {
         // The files are encrypted to this key. The backlog counts the waiting files, for the status.
-        let key = self.key.get()?;
+        let key = self.key.load_key_pair()?;
         let mut backlog = listing.files;
         for (name, stamp) in listing.due {
             if stop.is_cancelled() {
@@ -201,7 +201,7 @@ impl ImportJob {
     ) -> Result<IncomingFiles, ServiceError> {
         let is_fresh = |refusal: &RejectedFile| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
         let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
-        let listing = directory.list(now, is_kept).map_err(|error| self.directory_error(&error))?;
+        let listing = directory.list_due_and_prune_rejected(now, is_kept).map_err(|error| self.directory_error(&error))?;
         self.handle.set_backlog(listing.files);
 
         if listing.set_aside.len() != state.set_aside.len() {
@@ -241,7 +241,7 @@ impl ImportJob {
 
         // Each failure yields a message for the operator, and the number of seconds for which to keep retrying.
         let (problem, max_wait) = match verified {
-            Ok(transfer) => match self.apply_and_delete(work, store, agreement, name, transfer) {
+            Ok(transfer) => match self.apply_and_delete_file(work, store, agreement, name, transfer) {
                 Ok(()) => return Ok(true),
                 Err(error) => (error.problem(), KEEP_S),
             },
@@ -252,15 +252,15 @@ impl ImportJob {
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
                 let fork = PartnerLogFork { origin, log, size: size.0, root, file, time: now.0, resumed: None };
-                return self.record_fork(work, store, name, fork);
+                return self.record_fork_and_keep_evidence(work, store, name, fork);
             }
             Err(error) => self.classify_file_error(store, error)?,
         };
-        self.retry_or_reject(work, store, (name, stamp), problem, max_wait, now)
+        self.schedule_retry_or_reject(work, store, (name, stamp), problem, max_wait, now)
     }
 
     /// Records a fork of the partner's log, and renames the file `name`, which revealed it, to keep it as evidence.
-    fn record_fork(
+    fn record_fork_and_keep_evidence(
         &self,
         work: &mut ImportWorkState,
         store: &PartnerStore,
@@ -275,7 +275,7 @@ impl ImportJob {
 
     /// Schedules another attempt at a failed file, or sets it aside after `max_wait` seconds. Returns whether it has
     /// left the backlog.
-    fn retry_or_reject(
+    fn schedule_retry_or_reject(
         &self,
         work: &mut ImportWorkState,
         store: &PartnerStore,
@@ -300,7 +300,7 @@ impl ImportJob {
         self.reject_file(work, store, name, problem, now)
     }
 
-    fn apply_and_delete(
+    fn apply_and_delete_file(
         &self,
         work: &mut ImportWorkState,
         store: &PartnerStore,
@@ -311,7 +311,7 @@ impl ImportJob {
         // Other files may be waiting for the new rosters.
         if transfer.chain_changed {
             work.chain = None;
-            work.directory.retry_blocked_files();
+            work.directory.mark_blocked_files_due();
         }
 
         let amber_to = self.config.amber_to.as_deref();
@@ -323,7 +323,7 @@ impl ImportJob {
     fn classify_file_error(&self, store: &PartnerStore, error: FileError) -> Result<(Problem, u64), ServiceError> {
         if matches!(error, FileError::MissingRoster(_)) {
             // The file's number is unknown until it is verified, so the gap is not reported yet.
-            let from = store.load_state()?.newest_numbering().map_or(1, FileNumbering::first_needed);
+            let from = store.load_state()?.newest_numbering().map_or(1, FileNumbering::first_missing_or_next_number);
             let hint = format!("ask the sender's operator to run `{}`", self.format_resend_command(from));
             return Ok((Problem::hinted(error, hint), KEEP_S));
         }

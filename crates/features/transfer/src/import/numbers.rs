@@ -99,7 +99,7 @@ impl FileNumbering {
         }
     }
 
-    pub(super) fn first_needed(&self) -> u64 {
+    pub(super) fn first_missing_or_next_number(&self) -> u64 {
         self.gaps.first().map_or(self.last.saturating_add(1), |(first, _)| *first)
     }
 

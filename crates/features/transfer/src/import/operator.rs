@@ -60,7 +60,7 @@ impl ImportJob {
 
         // Files may be waiting for this roster, or for a suspension to end.
         work.chain = Some(chain);
-        work.directory.retry_blocked_files();
+        work.directory.mark_blocked_files_due();
         self.handle.wake();
         self.update_status(&store, &state, &work)
     }

@@ -119,12 +119,12 @@ impl Sender {
             wire_version: None,
         };
         let transfers = Arc::new(TransferService::new(&hub.context, &hub.hub.services, &[config], &[]));
-        let task = cresset_tasks::spawn(transfers.clone().run(stop.clone()));
+        let task = cresset_tasks::spawn(transfers.clone().run_background_work(stop.clone()));
         Self { running: stop.drop_guard(), task, transfers, hub, folder }
     }
 
     fn status(&self) -> ExportStatus {
-        self.transfers.status().outgoing.remove(0)
+        self.transfers.collect_status().outgoing.remove(0)
     }
 
     /// Waits until `is_done` holds, and collects the single file that was written.
@@ -197,7 +197,7 @@ impl Receiver {
     fn after(&self, seconds: u64) -> ImportStatus {
         self.hub.hub.pass(seconds);
         self.try_poll().unwrap();
-        self.transfers.status().incoming.remove(0)
+        self.transfers.collect_status().incoming.remove(0)
     }
 
     fn put(&self, parcel: &CarriedTestFile) {

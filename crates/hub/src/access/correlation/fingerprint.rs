@@ -14,7 +14,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::access::cache::Memo;
-use crate::catalog::title;
+use crate::catalog::extract_short_title;
 
 /// Maximum number of plain tags, and of names of each kind, that a fingerprint keeps as text.
 const NAMES_MAX: usize = 32;
@@ -150,7 +150,7 @@ impl FeatureFingerprint {
             return builder.finish();
         }
 
-        builder.names.title = title(schema, view.units());
+        builder.names.title = extract_short_title(schema, view.units());
         builder.names.tags = collect_plain_tags(schema, view);
         each_feature(schema, view.units(), |feature, effect| {
             if let Some(key) = builder.add_feature(&feature, effect) {
@@ -161,7 +161,7 @@ impl FeatureFingerprint {
     }
 
     /// The number of distinct topics of a kind, or of values, that can relate the object to others.
-    pub(super) fn count_features(&self, kind: Option<TopicKind>) -> usize {
+    pub(super) fn relating_feature_count(&self, kind: Option<TopicKind>) -> usize {
         self.counts.iter().find(|(counted, _)| *counted == kind).map_or(0, |(_, count)| *count)
     }
 

@@ -62,7 +62,7 @@ impl FeatureHolders {
 
         // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
         for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
-            if value_candidates.is_none() && found.count_until_common(number) > 0 {
+            if value_candidates.is_none() && found.count_remaining_until_common(number) > 0 {
                 found.scan_until_common(reader, number, term)?;
             }
         }
@@ -103,7 +103,7 @@ impl FeatureHolders {
     }
 
     /// How many more objects must have a feature before it counts as common.
-    fn count_until_common(&self, number: usize) -> usize {
+    fn count_remaining_until_common(&self, number: usize) -> usize {
         self.tallies.get(number).map_or(0, |tally| COMMON_ABOVE.saturating_sub(tally.others))
     }
 
@@ -115,9 +115,9 @@ impl FeatureHolders {
             if !self.examined.contains(&handle.object.uuid) {
                 batch.push(handle);
             }
-            if batch.len() >= self.count_until_common(number).max(BATCH_MIN) {
+            if batch.len() >= self.count_remaining_until_common(number).max(BATCH_MIN) {
                 self.tally_objects(reader, &std::mem::take(&mut batch))?;
-                if self.count_until_common(number) == 0 {
+                if self.count_remaining_until_common(number) == 0 {
                     return Ok(());
                 }
             }

@@ -137,7 +137,7 @@ impl Ranker<'_> {
         }
 
         // Techniques count as shared topics, but are not compared as names.
-        let mut shared = candidate.collect_shared_topics(self.topics);
+        let mut shared = candidate.record_and_list_shared_topics(self.topics);
         let kinds = Vec::from_iter(shared.iter().map(|topic| topic.kind));
         shared.retain(|topic| topic.kind != TopicKind::Technique);
 
@@ -162,7 +162,7 @@ impl Ranker<'_> {
 
 impl Candidate<'_> {
     /// Adds those of the subject's topics that the object states, and returns all that the two share.
-    fn collect_shared_topics<'t>(&mut self, topics: &[SubjectTopic<'t>]) -> Vec<&'t Topic> {
+    fn record_and_list_shared_topics<'t>(&mut self, topics: &[SubjectTopic<'t>]) -> Vec<&'t Topic> {
         for (number, topic) in topics.iter().enumerate() {
             if topic.keys.iter().any(|key| self.holder.signature.can_relate_by(key)) {
                 self.topics.push(number);
@@ -220,7 +220,7 @@ impl Reader<'_> {
         let values: &[_] = if self.access.catalog.is_indexing() { &[] } else { selection.values.as_slice() };
 
         // Find the visible objects that have any of them.
-        let reader = self.with_all_formats().for_related_objects();
+        let reader = self.with_all_formats().without_red_or_authorship();
         let by_value = FeatureHolders::find(&reader, subject.handle().object.uuid, values)?;
         let by_name = NameHolders::find(&reader, subject.handle(), if is_indexing { &[] } else { names.as_slice() })?;
 
@@ -234,7 +234,7 @@ impl Reader<'_> {
         Ok(Correlation {
             hits: build_hits(ranked, &topics),
             total,
-            features: own.count_features(None) + names.len(),
+            features: own.relating_feature_count(None) + names.len(),
             looked_up: values.len() + by_name.looked_up,
             common: by_value.tallies_if_rare().filter(Option::is_none).count(),
             is_cut: selection.is_cut || by_name.is_cut,
@@ -259,7 +259,7 @@ impl Reader<'_> {
 
 /// The subject's names, followed by its techniques.
 fn list_subject_topics<'a>(names: &'a [EntityTerms], selection: &'a FeatureSelection) -> Vec<SubjectTopic<'a>> {
-    let names = names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.keys() });
+    let names = names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.topic_feature_keys() });
     let techniques = selection.techniques.iter().map(|(key, topic)| SubjectTopic { topic, keys: vec![*key] });
     names.chain(techniques).collect()
 }
@@ -324,5 +324,5 @@ fn merge_candidates<'a>(
 }
 
 fn reported_day(handle: &ObjectHandle, grant: &ReadGrant) -> u64 {
-    ObjectTimes::new(grant.unchanged_dates(), handle.stored.0).reported / SECONDS_PER_DAY
+    ObjectTimes::new(grant.merge_unredacted_dates(), handle.stored.0).reported / SECONDS_PER_DAY
 }

@@ -56,7 +56,7 @@ pub(super) struct NameHolders {
 
 impl EntityTerms {
     /// The keys of its spellings.
-    pub(super) fn keys(&self) -> Vec<FeatureKey> {
+    pub(super) fn topic_feature_keys(&self) -> Vec<FeatureKey> {
         let key = |term: &SearchTerm| match term {
             SearchTerm::Topic(topic) => Some(FeatureKey::from_feature(&ObjectFeature::Topic(topic.clone()))),
             _ => None,
@@ -73,7 +73,7 @@ impl NameHolders {
 
         for (number, name) in names.iter().enumerate() {
             let limit = OBJECTS_MAX.min(search.holders.found.len() + OBJECTS_PER_NAME_MAX);
-            if number >= NAMES_MAX || search.is_exhausted(limit) {
+            if number >= NAMES_MAX || search.has_reached_limit(limit) {
                 search.holders.is_cut = true;
                 break;
             }
@@ -95,7 +95,7 @@ struct NameSearch<'r, 'a> {
 
 impl NameSearch<'_, '_> {
     /// Whether `limit` objects have been found, or too many units read.
-    fn is_exhausted(&self, limit: usize) -> bool {
+    fn has_reached_limit(&self, limit: usize) -> bool {
         self.holders.found.len() >= limit || self.units_read >= UNITS_MAX
     }
 
@@ -107,7 +107,7 @@ impl NameSearch<'_, '_> {
             if object.handle.object.uuid == self.subject.object.uuid {
                 return Ok(ControlFlow::Continue(()));
             }
-            if self.is_exhausted(limit) {
+            if self.has_reached_limit(limit) {
                 self.holders.is_cut = true;
                 return Ok(ControlFlow::Break(()));
             }

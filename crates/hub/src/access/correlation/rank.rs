@@ -66,7 +66,7 @@ impl Overlap<'_> {
     /// Divides a weight by the geometric mean of the objects' numbers of topics of a kind, or of values. At most 1.
     fn normalise_by_size(&self, weight: f64, kind: Option<TopicKind>) -> f64 {
         let [subject, other] = self.objects;
-        let mean_size = (subject.count_features(kind) as f64 * other.count_features(kind) as f64).sqrt();
+        let mean_size = (subject.relating_feature_count(kind) as f64 * other.relating_feature_count(kind) as f64).sqrt();
         (weight / mean_size.max(1.0)).min(1.0)
     }
 
@@ -123,7 +123,7 @@ impl Overlap<'_> {
 
     /// The numbers of values in the smaller and in the larger object.
     fn sorted_value_counts(&self) -> (usize, usize) {
-        let [one, other] = self.objects.map(|object| object.count_features(None));
+        let [one, other] = self.objects.map(|object| object.relating_feature_count(None));
         (one.min(other), one.max(other))
     }
 }

@@ -40,7 +40,7 @@ pub trait Extract: 'static {
     type Row: Encode<()> + for<'b> Decode<'b, ()>;
 
     /// Whether objects of a format can have rows.
-    fn covers(_media_type: &str) -> bool {
+    fn covers_media_type(_media_type: &str) -> bool {
         true
     }
 
@@ -66,13 +66,13 @@ impl Extractor {
             kind: E::KIND,
             revision: u16::from_be_bytes([COMMON_REVISION, E::REVISION]),
             is_scanned: E::IS_SCANNED,
-            covers: E::covers,
+            covers: E::covers_media_type,
             run: encode_rows::<E>,
         }
     }
 
     /// `None` if the version is erased, or of a format without rows.
-    pub(super) fn id(&self, record: &ObjectRecord) -> Option<ExtractId> {
+    pub(super) fn extract_id_for_record(&self, record: &ObjectRecord) -> Option<ExtractId> {
         let id = ExtractId::of(self.kind as u8, record)?;
         if (self.covers)(&record.format) { Some(id) } else { None }
     }

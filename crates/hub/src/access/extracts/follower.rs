@@ -63,7 +63,7 @@ impl AccessService {
     /// Keeps the extracts up to date, whenever publishing and ingest leave time for it. Runs in the writer until dropped.
     pub fn keep_extracts_updated(self: Arc<Self>, extractors: Vec<Extractor>) -> impl Future<Output = ()> + Send {
         // Known before the task first runs, or a starting hub would report that it has caught up.
-        let position = block_in_place(|| self.follower_for_extractors(&extractors).position());
+        let position = block_in_place(|| self.follower_for_extractors(&extractors).load_position());
         *self.catalog.extracted.lock() = Some(position.ok().flatten().unwrap_or(Cursor::START));
         async move {
             loop {
@@ -122,7 +122,7 @@ impl AccessService {
     /// Stores the extracts for the next page of the change feed, and returns whether there are more changes.
     fn store_extracts_for_next_changes(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
         let follower = self.follower_for_extractors(extractors);
-        let after = follower.position()?.unwrap_or(Cursor::START);
+        let after = follower.load_position()?.unwrap_or(Cursor::START);
         let mut page = self.catalog.changes_after(after, STEP_CHANGES).next_page()?;
         if page.next == after {
             return Ok(false);
@@ -140,7 +140,7 @@ impl AccessService {
         self.log.store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
 
         // The position moves last, so that a crash repeats the step.
-        follower.set_position(page.next)?;
+        follower.save_position(page.next)?;
         *self.catalog.extracted.lock() = Some(page.next);
         Ok(page.more)
     }
@@ -174,13 +174,13 @@ impl AccessService {
         extractors: &[Extractor],
     ) -> Result<ExtractWrites, StoreError> {
         let pending = self.find_missing_extracts(records, extractors)?;
-        let mut small = self.open_small_pending(&pending)?;
+        let mut small = self.open_small_pending_versions(&pending)?;
 
         let mut writes = ExtractWrites::default();
         for (number, version) in pending.iter().enumerate() {
             let record = &version.record;
             let opened = match small.remove(&number) {
-                None => self.catalog.summary(record)?.zip(self.catalog.open_if_readable(&record.object)?),
+                None => self.catalog.load_summary(record)?.zip(self.catalog.open_if_readable(&record.object)?),
                 opened => opened,
             };
             if let Some((summary, view)) = opened {
@@ -191,7 +191,7 @@ impl AccessService {
     }
 
     /// Opens the small versions in one batch, and returns them by their position in `pending`.
-    fn open_small_pending(
+    fn open_small_pending_versions(
         &self,
         pending: &[PendingVersion],
     ) -> Result<HashMap<usize, (CatalogSummary, VerifiedView)>, StoreError> {
@@ -208,7 +208,7 @@ impl AccessService {
         view: VerifiedView,
         writes: &mut ExtractWrites,
     ) -> Result<(), StoreError> {
-        match catch_unwind(AssertUnwindSafe(|| self.extract_version(version, summary, view, writes))) {
+        match catch_unwind(AssertUnwindSafe(|| self.compute_version_extracts(version, summary, view, writes))) {
             Ok(done) => done?,
             Err(_) => tracing::error!(object = %version.record.object.uuid.hyphenated(), "cannot compute an extract"),
         }
@@ -226,7 +226,7 @@ impl AccessService {
         // Read all extracts at once. They come back in the order in which the loop below needs them.
         let mut ids = Vec::new();
         for record in &records {
-            ids.extend(extractors.iter().filter_map(|extractor| extractor.id(record)));
+            ids.extend(extractors.iter().filter_map(|extractor| extractor.extract_id_for_record(record)));
         }
         let mut stored = store.catalog.extracts(&ids)?.into_iter();
 
@@ -249,7 +249,7 @@ impl AccessService {
     ) -> Result<Vec<(Extractor, ExtractId)>, StoreError> {
         let mut missing = Vec::new();
         for &extractor in extractors {
-            let Some(id) = extractor.id(record) else { continue };
+            let Some(id) = extractor.extract_id_for_record(record) else { continue };
             let bytes = stored.next().flatten();
             if LoadedExtract::load_with_bases(&self.log.store, bytes, extractor.revision)?.is_none() {
                 missing.push((extractor, id));
@@ -261,7 +261,7 @@ impl AccessService {
     /// Computes the missing extracts of one object version. An extract is a set of precomputed rows, such as the
     /// object's indicators, that spares readers from decrypting the whole object. Nothing is stored yet: the new
     /// extracts, and the older ones that they replace, are added to `writes`.
-    fn extract_version(
+    fn compute_version_extracts(
         &self,
         version: &PendingVersion,
         summary: CatalogSummary,
@@ -292,7 +292,7 @@ impl AccessService {
         let by_unit = if grant.verdict.len() == 1 {
             None
         } else {
-            let Some(by_unit) = grant.classes_by_unit(&view, self.schema_of(&view)) else { return Ok(None) };
+            let Some(by_unit) = grant.compute_unit_class_indexes(&view, self.schema_of(&view)) else { return Ok(None) };
             Some(by_unit)
         };
 
@@ -309,14 +309,14 @@ impl AccessService {
         id: ExtractId,
         writes: &mut ExtractWrites,
     ) -> Result<(), StoreError> {
-        let other_ids = Vec::from_iter(input.other_versions.iter().filter_map(|other| extractor.id(other)));
+        let other_ids = Vec::from_iter(input.other_versions.iter().filter_map(|other| extractor.extract_id_for_record(other)));
         let mut obsolete = self.log.store.catalog.existing_extracts(&other_ids)?;
 
         // Oversized rows are not stored; readers then open the object itself.
         let rows = (extractor.run)(self.formats(), &input.view, input.by_unit.as_deref());
         if rows.bytes.len() <= ROW_BYTES_MAX {
             let header = self.build_extract_header(input, extractor)?;
-            let encoded = self.encode_extract(&header, &rows, &mut obsolete)?;
+            let encoded = self.encode_extract_and_reserve_bases(&header, &rows, &mut obsolete)?;
             writes.new.push((input.handle.object, id, encoded));
         }
 
@@ -331,14 +331,14 @@ impl AccessService {
         extractor: &Extractor,
     ) -> Result<ExtractHeader, StoreError> {
         let is_grouped = extractor.is_scanned && input.other_versions.is_empty();
-        let group = if is_grouped { self.find_decision_group(&input.handle, &input.grant.profile)? } else { None };
+        let group = if is_grouped { self.compute_decision_group(&input.handle, &input.grant.profile)? } else { None };
 
         let ObjectRef { uuid, version, .. } = input.handle.object;
         Ok(ExtractHeader { revision: extractor.revision, uuid, version, classes: input.classes, group })
     }
 
     /// Encodes rows, if possible as a patch against the last of `earlier`. Removes from that list what the result needs.
-    fn encode_extract(
+    fn encode_extract_and_reserve_bases(
         &self,
         header: &ExtractHeader,
         rows: &EncodedRows,

@@ -57,7 +57,7 @@ impl<'a> PrefetchTarget<'a> {
     /// `None` if the object is large, or cannot have a stored extract.
     fn new(extractor: Extractor, handle: &'a ObjectHandle, ahead: &'a mut ReadAhead) -> Option<Self> {
         let record = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)?;
-        Some(Self { handle, record, id: extractor.id(record)?, ahead })
+        Some(Self { handle, record, id: extractor.extract_id_for_record(record)?, ahead })
     }
 }
 
@@ -121,12 +121,12 @@ impl<'a> Reader<'a> {
         };
         let Some(profile) = profile else { return Ok(None) };
         let Some(grant) = self.decide_visibility(handle, profile, None)?.grant() else { return Ok(None) };
-        if !handle.media_type().is_some_and(E::covers) {
+        if !handle.media_type().is_some_and(E::covers_media_type) {
             return Ok(Some(Extracted { grant, rows: Vec::new() }));
         }
 
         let is_red = match E::USES_ALL_UNITS {
-            true => grant.shows_red_heading() || grant.shows_red_tag(),
+            true => grant.shows_red_heading() || grant.may_show_red_tag(),
             false => grant.strictest_tlp() == Tlp::Red,
         };
         self.log_read_if_red(is_red, handle)?;
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Vec<E::Row>>, StoreError> {
         let store = &self.access.log.store;
         let extractor = Extractor::new::<E>();
-        let Some(id) = handle.record.as_deref().and_then(|record| extractor.id(record)) else { return Ok(None) };
+        let Some(id) = handle.record.as_deref().and_then(|record| extractor.extract_id_for_record(record)) else { return Ok(None) };
         if (E::USES_ALL_UNITS && !grant.shows_all_unchanged()) || store.catalog.is_unreadable(&handle.object) {
             return Ok(None);
         }

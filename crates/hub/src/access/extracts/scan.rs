@@ -116,7 +116,7 @@ impl GroupDecisions {
         match self.known.entry((group, stored_at)) {
             Entry::Occupied(known) => Ok(Some(known.into_mut())),
             Entry::Vacant(place) => {
-                let Some(decision) = reader.decide_group(header, id, &self.forked)? else { return Ok(None) };
+                let Some(decision) = reader.decide_group_visibility(header, id, &self.forked)? else { return Ok(None) };
                 Ok(Some(place.insert(decision)))
             }
         }
@@ -152,7 +152,7 @@ impl ChangedObjects {
         self.is_done.get_mut(at).filter(|is_done| is_once && !**is_done)
     }
 
-    fn remaining_uuids(&self) -> Vec<ObjectUuid> {
+    fn list_unfinished_uuids(&self) -> Vec<ObjectUuid> {
         let open = self.uuids.iter().zip(&self.is_done).filter(|(_, is_done)| !**is_done);
         let mut uuids = Vec::from_iter(open.map(|(uuid, _)| ObjectUuid(uuid.to_be_bytes())));
         uuids.dedup();
@@ -162,13 +162,13 @@ impl ChangedObjects {
 
 impl AccessService {
     /// The decision group of a version. `None` if it needs a decision of its own.
-    pub(super) fn find_decision_group(
+    pub(super) fn compute_decision_group(
         &self,
         handle: &ObjectHandle,
         profile: &ObjectProfile,
     ) -> Result<Option<DecisionGroup>, StoreError> {
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        if profile.imported_from.is_some() || profile.redaction.is_some() || self.first_release_time(handle)?.is_some()
+        if profile.imported_from.is_some() || profile.redaction.is_some() || self.load_history_release_time(handle)?.is_some()
         {
             return Ok(None);
         }
@@ -196,7 +196,7 @@ impl Reader<'_> {
     ) -> Result<Vec<ObjectUuid>, StoreError> {
         let mut changed = ChangedObjects::load_since(self.access, since)?;
         if E::USES_ALL_UNITS || self.needs_decision_per_object() {
-            return Ok(changed.remaining_uuids());
+            return Ok(changed.list_unfinished_uuids());
         }
 
         let mut decisions = GroupDecisions::new(self.access)?;
@@ -215,7 +215,7 @@ impl Reader<'_> {
             // Returning `false` stops the scan.
             Ok(!self.is_cancelled())
         })?;
-        Ok(changed.remaining_uuids())
+        Ok(changed.list_unfinished_uuids())
     }
 
     /// Whether access depends on the reader's own networks or on other hubs' confirmations, which a group ignores.
@@ -224,7 +224,7 @@ impl Reader<'_> {
     }
 
     /// Decides for one object. `None` if the result may not hold for its group.
-    fn decide_group(
+    fn decide_group_visibility(
         &self,
         header: &ExtractHeader,
         id: ExtractId,
@@ -232,7 +232,7 @@ impl Reader<'_> {
     ) -> Result<Option<GroupDecision>, StoreError> {
         let Some(handle) = self.find_extracted_version(header, id)? else { return Ok(None) };
         let Some(profile) = self.access.load_profile_uncached(&handle)? else { return Ok(None) };
-        if forked.contains(&handle.object.log) || self.access.find_decision_group(&handle, &profile)? != header.group {
+        if forked.contains(&handle.object.log) || self.access.compute_decision_group(&handle, &profile)? != header.group {
             return Ok(None);
         }
 

@@ -86,7 +86,7 @@ impl SourceGrouper {
             return *source;
         }
         if known.count < CHECKED_SOURCES_MAX
-            && let Some(source) = self.source_of_original(object, &known.objects)
+            && let Some(source) = self.find_source_of_original(object, &known.objects)
         {
             return source;
         }
@@ -97,11 +97,11 @@ impl SourceGrouper {
         source
     }
 
-    fn source_of_original(&mut self, object: &ObjectSource, earlier: &[(&ObjectSource, usize)]) -> Option<usize> {
+    fn find_source_of_original(&mut self, object: &ObjectSource, earlier: &[(&ObjectSource, usize)]) -> Option<usize> {
         let (first, rest) = earlier.split_at(earlier.len().min(COMPARED_MAX));
         let mut compared = first.iter().chain(rest.iter().rev().take(COMPARED_MAX));
         let original = compared.find(|(other, _)| {
-            self.shares_most_values(object, other) || self.is_derived(object, other) || self.is_derived(other, object)
+            self.shares_most_values(object, other) || self.is_derived_from(object, other) || self.is_derived_from(other, object)
         });
         original.map(|(_, source)| *source)
     }
@@ -116,7 +116,7 @@ impl SourceGrouper {
         *self.same_values.entry((one.object, other.object)).or_insert_with(|| one.shares_most_values(other))
     }
 
-    fn is_derived(&self, object: &ObjectSource, from: &ObjectSource) -> bool {
+    fn is_derived_from(&self, object: &ObjectSource, from: &ObjectSource) -> bool {
         self.load_inputs(object).contains(&from.object.uuid)
     }
 
@@ -154,7 +154,7 @@ impl SourceGroups {
     }
 
     /// Says how many sources and hubs there are, such as `one source, held by two hubs`.
-    pub fn describe(sources: usize, hubs: usize) -> String {
+    pub fn describe_counts(sources: usize, hubs: usize) -> String {
         let number = |count: usize| {
             ["no", "one", "two", "three"].get(count).map_or_else(|| count.to_string(), |word| (*word).to_owned())
         };
@@ -166,6 +166,6 @@ impl SourceGroups {
 
 impl Display for SourceGroups {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(&Self::describe(self.count_sources(), self.count_hubs()))
+        out.write_str(&Self::describe_counts(self.count_sources(), self.count_hubs()))
     }
 }

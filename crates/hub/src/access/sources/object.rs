@@ -48,7 +48,7 @@ impl Memo for ObjectSource {
 impl ObjectSource {
     /// Describes a visible object. Objects that are grouped together need `values` of the same type.
     pub fn new(handle: &ObjectHandle, grant: &ReadGrant, values: impl IntoIterator<Item = impl Hash>) -> Self {
-        let times = ObjectTimes::new(grant.unchanged_dates(), handle.stored.0);
+        let times = ObjectTimes::new(grant.merge_unredacted_dates(), handle.stored.0);
         let [id, name] = visible_creator(grant).map(|text| text.map(|text| HASHER.hash_one(text)));
         let either = id.or(name).unwrap_or_else(|| HASHER.hash_one(handle.origin.as_bytes()));
         Self {

@@ -65,7 +65,7 @@ impl TransferReader<'_> {
         let mut assessment = TransferAssessment::default();
         let mut is_hidden = false;
         if let Some(handle) = self.reader.current_handle(uuid)? {
-            let (visibility, again_at) = self.decide_visibility(&handle)?;
+            let (visibility, again_at) = self.decide_visibility_and_recheck_time(&handle)?;
             is_hidden = matches!(visibility, Visibility::Hidden);
             assessment.reassess_at = again_at;
             if let Some(grant) = visibility.grant() {
@@ -98,7 +98,7 @@ impl TransferReader<'_> {
     }
 
     /// Returns the visibility and when it may next change. Bypasses the cache, which an initial transfer would fill.
-    fn decide_visibility(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
+    fn decide_visibility_and_recheck_time(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
         let access = self.reader.access;
         if !self.can_transfer_format(handle) {
             return Ok((Visibility::Hidden, None));

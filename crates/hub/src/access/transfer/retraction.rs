@@ -42,7 +42,7 @@ impl TransferReader<'_> {
         // up (pruned) are judged differently.
         let last_pruned = self.reader.last_pruned_version(uuid)?;
         for record in &records {
-            if let Some(class) = self.classify_withdrawn(record, delivered, offer, is_hidden, last_pruned)? {
+            if let Some(class) = self.classify_withdrawn_version(record, delivered, offer, is_hidden, last_pruned)? {
                 retractions.push((record.object.version, class));
             }
         }
@@ -61,7 +61,7 @@ impl TransferReader<'_> {
     /// here. Returns the kind of reason (`HIDDEN` hides the partner's copy, `STRICTER` destroys it), or `None` if
     /// the partner need not be told. `offer` is the version that would be sent now; `is_hidden` means that the
     /// current version may not be sent.
-    fn classify_withdrawn(
+    fn classify_withdrawn_version(
         &self,
         record: &ObjectRecord,
         delivered: &DeliveredVersions,
@@ -87,7 +87,7 @@ impl TransferReader<'_> {
         }
 
         // Otherwise pass on the recorded reason, or infer one if there is none.
-        self.withdrawal_class(record).map(Some)
+        self.determine_withdrawal_class(record).map(Some)
     }
 
     /// Whether a version was destroyed as an outdated edition of a feed, and not also withdrawn by its owner.
@@ -97,7 +97,7 @@ impl TransferReader<'_> {
     }
 
     /// The class of the owner's withdrawal or, if there is none, the class that reflects why this hub destroyed its copy.
-    fn withdrawal_class(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
+    fn determine_withdrawal_class(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
         let log = &self.reader.access.log;
         let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
         let without_case = if has_expired || log.leaving.is_requested() || superseded::is_hidden(&log.store, record)? {
@@ -160,7 +160,7 @@ impl TransferReader<'_> {
     ) -> Result<Visibility, StoreError> {
         match offer {
             Some(offer) if offer.handle.object == handle.object => Ok(Visibility::Visible(offer.grant.clone())),
-            _ => Ok(self.decide_visibility(handle)?.0),
+            _ => Ok(self.decide_visibility_and_recheck_time(handle)?.0),
         }
     }
 
@@ -172,7 +172,7 @@ impl TransferReader<'_> {
         grant: &ReadGrant,
     ) -> Result<bool, StoreError> {
         match offer {
-            Some(later) if later.handle.object.version > sent.object.version => self.withholds_more(later, sent, grant),
+            Some(later) if later.handle.object.version > sent.object.version => self.withholds_previously_shown_field(later, sent, grant),
             _ => Ok(false),
         }
     }
@@ -180,7 +180,7 @@ impl TransferReader<'_> {
     /// Whether a later version withholds a field that an earlier one showed under `grant`, as when an address goes
     /// from TLP:GREEN to TLP:RED. A field that was simply deleted does not count, nor one that is still shown
     /// elsewhere in the object.
-    fn withholds_more(
+    fn withholds_previously_shown_field(
         &self,
         later: &TransferOffer,
         earlier: &ObjectHandle,
@@ -195,14 +195,14 @@ impl TransferReader<'_> {
         let hasher = RandomState::new();
         let mut withheld = HashSet::new();
         let mut shown = HashSet::new();
-        self.visit_fields(&later.handle, &later.grant, &hasher, |field, is_shown| {
+        self.visit_field_hashes(&later.handle, &later.grant, &hasher, |field, is_shown| {
             let fields = if is_shown { &mut shown } else { &mut withheld };
             fields.insert(field);
         })?;
 
         // Look for a field that the earlier version showed, and that the later one has only in withheld places.
         let mut is_narrower = false;
-        self.visit_fields(earlier, grant, &hasher, |field, was_shown| {
+        self.visit_field_hashes(earlier, grant, &hasher, |field, was_shown| {
             is_narrower |= was_shown && withheld.contains(&field) && !shown.contains(&field);
         })?;
         Ok(is_narrower)
@@ -210,7 +210,7 @@ impl TransferReader<'_> {
 
     /// Visits each field with a hash that is stable across versions, and its visibility. Paths shift when a marking changes, so the
     /// hash covers the field's value and its unit's UUID or, without a UUID, all the unit's values.
-    fn visit_fields(
+    fn visit_field_hashes(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
@@ -218,7 +218,7 @@ impl TransferReader<'_> {
         mut visit: impl FnMut(u64, bool),
     ) -> Result<(), StoreError> {
         let Some(whole) = self.reader.access.open_unredacted(handle)? else { return Ok(()) };
-        grant.with_filter(&whole, self.reader.access.schema_of(&whole), |is_field_visible| {
+        grant.with_field_filter(&whole, self.reader.access.schema_of(&whole), |is_field_visible| {
             for (number, unit) in whole.units().iter().enumerate() {
                 let identity = hash_unit_identity(hasher, &unit);
                 for field in &unit.attributes {

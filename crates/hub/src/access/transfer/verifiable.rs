@@ -17,7 +17,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::grant::{FieldVisibilityFilter, ReadGrant};
 use crate::access::handle::ObjectHandle;
-use crate::catalog::ownership::{accepted_versions, load_release_table};
+use crate::catalog::ownership::{load_accepted_versions, load_release_table};
 use crate::catalog::stored_view::{self, StoredViewError};
 
 /// A view with its salts, redacted for a transfer. Only a [`TransferReader`] creates one.
@@ -89,7 +89,7 @@ impl TransferReader<'_> {
         // If some parts are not allowed, or the label is stricter than this link may carry (its ceiling), cut the
         // content down. The marking becomes that of the remaining parts.
         let mut marking = share.marking.clone();
-        if !grant.shows_all_unchanged() || Some(marking.tlp) > self.boundary.ceiling() {
+        if !grant.shows_all_unchanged() || Some(marking.tlp) > self.boundary.tlp_ceiling() {
             let Some(whole) = access.open_unredacted(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
             let Some(cut) = self.redact_payload(whole, payload, grant) else { return Ok(OpenOfferOutcome::Withheld) };
             (payload, marking) = cut;
@@ -142,7 +142,7 @@ impl TransferReader<'_> {
         let payload = match grant.shows_all_unchanged() {
             true => payload,
             false => {
-                grant.with_filter(&whole, schema, |is_field_visible| redact(&whole, payload, is_field_visible))??
+                grant.with_field_filter(&whole, schema, |is_field_visible| redact(&whole, payload, is_field_visible))??
             }
         };
         let redacted = verify(&payload, whole.share()).ok()?;
@@ -218,7 +218,7 @@ impl TransferReader<'_> {
 
     /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
     /// have lost the record of its delivery, and it must be withdrawn if the current version is stricter.
-    pub fn find_possibly_delivered(
+    pub fn find_possibly_delivered_version(
         &self,
         uuid: &ObjectUuid,
         delivered: &DeliveredVersions,
@@ -234,7 +234,7 @@ impl TransferReader<'_> {
 
             // It can only have been delivered if it passes the same checks as a real offer.
             let handle = ObjectHandle::from(record);
-            let Some(grant) = self.decide_visibility(&handle)?.0.grant() else { continue };
+            let Some(grant) = self.decide_visibility_and_recheck_time(&handle)?.0.grant() else { continue };
             let offer = TransferOffer { disclosure: TransferDisclosure::from_grant(&handle, &grant), handle, grant };
             if matches!(self.decrypt_and_redact_offer(&offer)?, OpenOfferOutcome::View(_)) {
                 return Ok(Some(offer.disclosure));
@@ -249,7 +249,7 @@ impl TransferReader<'_> {
         uuid: &ObjectUuid,
         delivered: &DeliveredVersions,
     ) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut records = accepted_versions(&self.reader.access.log.store, uuid)?;
+        let mut records = load_accepted_versions(&self.reader.access.log.store, uuid)?;
         let current = records.iter().map(|record| record.object.version).max();
         records.retain(|record| {
             let version = Some(record.object.version);

@@ -53,22 +53,22 @@ impl Catalog {
     pub(crate) fn load_import_record(&self, uuid: &ObjectUuid) -> Result<Option<ImportRecord>, StoreError> {
         let Some(row) = self.store.cursors.cursor(&format!("{IMPORTS}{uuid}"))? else { return Ok(None) };
         let import: ImportRecord = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "import" })?;
-        Ok(self.own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
+        Ok(self.load_own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
     }
 
     /// All copies of an object that this hub published, including withdrawn copies that a later view has replaced.
-    pub(crate) fn own_copies(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+    pub(crate) fn load_own_copies(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
         let mut records = self.store.catalog.object_records(uuid)?;
         records.retain(|record| record.origin == self.me);
         Ok(records)
     }
 
-    pub(crate) fn withdrawn_copies(
+    pub(crate) fn load_withdrawn_copies(
         &self,
         uuid: &ObjectUuid,
         version: ObjectVersion,
     ) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut records = self.own_copies(uuid)?;
+        let mut records = self.load_own_copies(uuid)?;
         records.retain(|record| record.object.version == version && record.standing != ObjectStatus::Own);
         Ok(records)
     }
@@ -79,7 +79,7 @@ impl Catalog {
 
     /// Whether a version was withdrawn here, and every such withdrawal allows the partner to send it again.
     pub(crate) fn may_import_again(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
-        let copies = self.withdrawn_copies(uuid, version)?;
+        let copies = self.load_withdrawn_copies(uuid, version)?;
         for record in &copies {
             if !self.is_reimport_allowed(&record.object)? {
                 return Ok(false);

@@ -4,7 +4,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::accepted_versions;
+use super::load_accepted_versions;
 use crate::catalog::Catalog;
 
 /// Key prefix for claims, by hyphenated UUID. A row holds the organisation and an optional version, which release 0.2.0 omitted.
@@ -43,13 +43,13 @@ pub(crate) struct Claimant {
 
 impl Catalog {
     /// The owner of a stored object, withdrawn or not, whoever may see it.
-    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
-        self.owner_of_versions(&accepted_versions(&self.store, object)?)
+    pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        self.find_owner_of_versions(&load_accepted_versions(&self.store, object)?)
     }
 
     /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.
-    pub fn owner_or_claimant(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
-        if let Some(owner) = self.owner(object)? {
+    pub fn find_owner_or_claimant(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
+        if let Some(owner) = self.find_owner(object)? {
             return Ok(owner);
         }
 
@@ -60,16 +60,16 @@ impl Catalog {
     }
 
     /// Assigns a stored object to an organisation, if the operators currently own it.
-    pub fn assign_to_organisation(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
-        match self.owner(object)? {
+    pub fn assign_if_operator_owned(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        match self.find_owner(object)? {
             Some(Owner::Operator) => {
-                self.set_claimant(object, Some(Claimant { organisation: *organisation, version: None }))
+                self.set_or_clear_claimant(object, Some(Claimant { organisation: *organisation, version: None }))
             }
             _ => Ok(()),
         }
     }
 
-    pub(crate) fn owner_of_versions(&self, versions: &[ObjectRecord]) -> Result<Option<Owner>, StoreError> {
+    pub(crate) fn find_owner_of_versions(&self, versions: &[ObjectRecord]) -> Result<Option<Owner>, StoreError> {
         let Some(first) = versions.first() else { return Ok(None) };
         if let Some(foreign) = versions.iter().find(|record| record.origin != self.me) {
             return Ok(Some(Owner::Hub(foreign.origin)));
@@ -93,7 +93,7 @@ impl Catalog {
     }
 
     /// Sets or removes the organisation that claims an object. Does not sync to disk; the publish that follows does.
-    pub(crate) fn set_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
+    pub(crate) fn set_or_clear_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
             return self.store.cursors.remove_cursor(&claim_key(object));
         };

@@ -33,8 +33,8 @@ impl<'c> OwnershipResolver<'c> {
         Self { catalog, histories: BTreeMap::new(), elements: BTreeMap::new() }
     }
 
-    /// As [`Catalog::owner`].
-    pub fn owner(&mut self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+    /// As [`Catalog::find_owner`].
+    pub fn find_owner(&mut self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         Ok(self.load_owned_versions(object)?.map(|history| history.owner))
     }
 
@@ -49,7 +49,7 @@ impl<'c> OwnershipResolver<'c> {
         // Look up the owners, leaving out objects that have none.
         let mut ranked = Vec::with_capacity(objects.len());
         for object in objects {
-            ranked.extend(self.owner(object)?.map(|owner| (*object, owner)));
+            ranked.extend(self.find_owner(object)?.map(|owner| (*object, owner)));
         }
 
         // Each owner's earliest time starts as "never". With only one owner there is nothing to decide.
@@ -101,9 +101,9 @@ impl<'c> OwnershipResolver<'c> {
         if let Some(known) = self.histories.get(object) {
             return Ok(known.clone());
         }
-        let versions = self.catalog.versions(object)?;
+        let versions = self.catalog.load_version_history(object)?;
         let history =
-            self.catalog.owner_of_versions(&versions)?.map(|owner| Rc::new(OwnedVersions { owner, versions }));
+            self.catalog.find_owner_of_versions(&versions)?.map(|owner| Rc::new(OwnedVersions { owner, versions }));
         self.histories.insert(*object, history.clone());
         Ok(history)
     }

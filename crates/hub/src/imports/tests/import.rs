@@ -38,7 +38,7 @@ async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root()
     );
 
     assert_eq!(world.import(view), Unchanged);
-    assert_eq!(world.hub().catalog.own_copies(&id(1)).unwrap().len(), 1);
+    assert_eq!(world.hub().catalog.load_own_copies(&id(1)).unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,7 +124,7 @@ async fn a_uuid_has_one_owner_and_nobody_here_versions_an_imported_object() {
     assert!(!world.withdraw(1, 400, Class::Error));
 
     assert!(publish(hub, &local(3)).await.unwrap_err().message.contains("came by transfer"));
-    assert_eq!(hub.catalog.owner(&id(3)).unwrap(), Some(Owner::Hub(hub.log.me)));
+    assert_eq!(hub.catalog.find_owner(&id(3)).unwrap(), Some(Owner::Hub(hub.log.me)));
     assert!(hub.publisher.open_local_version(&id(3)).unwrap().is_none());
 
     publish(&world.peer, &local(3)).await.unwrap();

@@ -180,7 +180,7 @@ impl World {
             .finalise_with_log_records(&TransferHeader { to: &to, link, roster: &roster, number: 1, time, fills: None })
             .unwrap();
         let mut checkpoints = CoveringCheckpoints::new(log);
-        let records = checkpoints.append_transfer_records(closed.records()).unwrap();
+        let records = checkpoints.append_and_prove_transfer_records(closed.records()).unwrap();
         let note = checkpoints.heads()[&log.id].note.clone();
         let tree = log.store.logs.tree(&log.id).unwrap();
         let mut file = Vec::new();

@@ -26,8 +26,8 @@ fn listed(hub: &HubServices, number: u8) -> [Option<String>; 2] {
     let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     let record = hub.catalog.current_version(&id(number)).unwrap().live().unwrap();
     let shown = reader.get(&id(number)).unwrap().unwrap();
-    let for_operator = hub.catalog.import_origin_label(&hub.log.membership.snapshot(), &record).unwrap();
-    [for_operator, reader.import_origin_label(shown.handle(), shown.grant()).unwrap()]
+    let for_operator = hub.catalog.describe_import_origin(&hub.log.membership.snapshot(), &record).unwrap();
+    [for_operator, reader.describe_import_origin(shown.handle(), shown.grant()).unwrap()]
 }
 
 fn named(origin: &str) -> [Option<String>; 2] {
@@ -93,7 +93,7 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     let account = AccountId::generate().unwrap();
     let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
     let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-    assert!(reader.get(&partner_rosters::object_uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
+    assert!(reader.get(&partner_rosters::derive_roster_object_uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
     let transferred = reader.find_transfer_origin(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
     assert_eq!((transferred.verified, transferred.country.as_deref()), (true, Some("AT")));
 }
@@ -135,7 +135,7 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
         let catalog = &world.peer.catalog;
         let snapshot = world.peer.log.membership.snapshot();
         let record = catalog.current_version(&id(number)).unwrap().live().unwrap();
-        catalog.origin_country(&snapshot, &record).unwrap().map(|country| country.to_string())
+        catalog.find_import_origin_country(&snapshot, &record).unwrap().map(|country| country.to_string())
     };
     assert_eq!([country(2), country(3)], [None, Some("AT".to_owned())]);
 
@@ -190,6 +190,6 @@ async fn a_partners_declared_sites_do_not_count_as_the_importers() {
     for hub in [world.hub(), &world.peer] {
         until(|| hub.catalog.current_version(&object.uuid).unwrap().live().is_some()).await;
         hub.publisher.benign().reload_if_changed().unwrap();
-        assert!(hub.publisher.benign().declared_sites().is_empty());
+        assert!(hub.publisher.benign().list_declared_sites().is_empty());
     }
 }

@@ -58,7 +58,7 @@ async fn a_hidden_version_comes_back_and_one_that_is_withdrawn_for_good_does_not
     // It also covers the copy that was only hidden.
     assert!(world.withdraw(1, 100, Class::PersonalData));
     assert_eq!(world.hosts(1), [None, None]);
-    let classes = Vec::from_iter(world.peer.withdrawals.cases_of(&id(1)).unwrap().iter().map(|case| case.class.0));
+    let classes = Vec::from_iter(world.peer.withdrawals.list_cases_of_object(&id(1)).unwrap().iter().map(|case| case.class.0));
     assert_eq!(classes, [Class::PersonalData; 2]);
 
     let order = LocalWithdrawalRequest {
@@ -87,7 +87,7 @@ async fn a_partners_mass_withdrawal_waits_for_a_person_and_delays_no_own_erasure
         by: "a test".to_owned(),
     };
     hub.withdrawals.withdraw(&order).unwrap();
-    let is_mass = |number: u8| hub.withdrawals.cases_of(&id(number)).unwrap()[0].is_mass;
+    let is_mass = |number: u8| hub.withdrawals.list_cases_of_object(&id(number)).unwrap()[0].is_mass;
     assert_eq!([is_mass(1), is_mass(11), is_mass(20)], [true, true, false]);
 }
 
@@ -112,7 +112,7 @@ async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() 
     let expiring = event(2, 100, GREEN, &[GREEN, format!("cresset:destroy-by=\"{end}\"").as_str()]);
     assert_eq!(world.take(world.send(vec![green(1, 100), whole(&expiring)])), [Published, Published]);
     let is_destroyed =
-        |number: u8| matches!(&hub.catalog.own_copies(&id(number)).unwrap()[..], [only] if only.data_key.is_none());
+        |number: u8| matches!(&hub.catalog.load_own_copies(&id(number)).unwrap()[..], [only] if only.data_key.is_none());
 
     let request = SubjectEraseRequest {
         value: "host-2.evil-1.example".to_owned(),
@@ -121,7 +121,7 @@ async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() 
         objects: vec![id(1).hyphenated()],
         items: Default::default(),
     };
-    let erasure = hub.subjects.erase(&request, 1_001).unwrap();
+    let erasure = hub.subjects.erase_or_correct_value(&request, 1_001).unwrap();
     assert!(erasure.objects[0].obstacle.as_ref().is_some_and(|obstacle| obstacle.contains("came by transfer")));
     assert!(is_destroyed(1));
     assert_eq!(world.import(green(1, 200)), Published);

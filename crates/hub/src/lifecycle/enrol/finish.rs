@@ -62,7 +62,7 @@ impl WelcomeReport {
         let listed = &roster.hub(&me).ok_or(EnrolError::NotActive(roster.version()))?.recovery_key;
 
         let mut warnings: Vec<String> = roster.warnings(now).iter().map(ToString::to_string).collect();
-        if data_dir.requested_recovery_key()?.is_some_and(|requested| requested != *listed) {
+        if data_dir.load_requested_recovery_key()?.is_some_and(|requested| requested != *listed) {
             warnings.push(
                 "the roster does not list the recovery key of your last request; find the right file with \
                  `cresset enrol check-recovery-key FILE`"
@@ -93,7 +93,7 @@ pub fn verify_and_store_welcome(
 
     data_dir.set_certificates(&certificates)?;
     if matches!(data_dir.load_roster_chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
-        data_dir.begin_first_contact()?;
+        data_dir.mark_roster_unconfirmed()?;
     }
     data_dir.save_roster_chain(&chain)?;
     Ok(chain.effective())
@@ -183,7 +183,7 @@ fn verify_welcome(
     check_certificates(&chain, entry, &content.certificates, now)?;
 
     // An old packet must not bring back an earlier certificate, which may be for a replaced key.
-    if let Some(installed) = newer_certificates(data_dir, &content.certificates)
+    if let Some(installed) = load_installed_certificates_if_newer(data_dir, &content.certificates)
         && check_certificates(&chain, entry, &installed, now).is_ok()
     {
         return Ok((chain, installed));
@@ -248,7 +248,7 @@ fn decrypt_welcome(
 }
 
 /// The installed certificate chain, if its leaf was issued after that of `offered`.
-fn newer_certificates(data_dir: &DataDir, offered: &[CertificateDer]) -> Option<Vec<CertificateDer>> {
+fn load_installed_certificates_if_newer(data_dir: &DataDir, offered: &[CertificateDer]) -> Option<Vec<CertificateDer>> {
     let installed = data_dir.load_certificates().ok()?;
     let installed_from = CertificateValidity::from_der(installed.chain.first()?)?.from;
     let offered_from = CertificateValidity::from_der(&offered.first()?.0)?.from;

@@ -20,7 +20,7 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::EnrolError;
 use super::finish::{WelcomePurpose, WelcomeReport, adopt_welcome, verify_and_store_welcome};
-use super::request::{EnrolmentParams, build_enrolment_request, designation_evidence};
+use super::request::{EnrolmentParams, ensure_keys_and_build_request, build_designation_evidence};
 use crate::config::HubConfig;
 use crate::policy;
 use crate::startup::fixture::TestHub;
@@ -89,7 +89,7 @@ fn scene() -> EnrolmentFixture {
     data_dir.create_directories().unwrap();
     data_dir.set_consortium(&consortium_id(&codec::encode(&founding))).unwrap();
     let keys = FileKeyStore::open(directory.path().join("hub")).unwrap();
-    let (_, request) = build_enrolment_request(&data_dir, &keys, order(), NOW).unwrap();
+    let (_, request) = ensure_keys_and_build_request(&data_dir, &keys, order(), NOW).unwrap();
     EnrolmentFixture { data_dir, keys, authority, officer, founding, request, _directory: directory }
 }
 
@@ -99,7 +99,7 @@ fn order() -> EnrolmentParams {
         jurisdiction: Country::parse("AT").unwrap(),
         domain: DOMAIN.into(),
         endpoints: vec!["at.hub.example:7443".parse().unwrap()],
-        designation: designation_evidence(b"the act"),
+        designation: build_designation_evidence(b"the act"),
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     }
 }
@@ -173,8 +173,8 @@ fn a_request_and_its_welcome_make_a_member() {
     assert_eq!((roster.version().0, roster.active_hubs().count()), (1, 1));
     assert_eq!(scene.data_dir.load_certificates().unwrap().chain.len(), 2);
     // The roster is unconfirmed until a majority of its hubs has reported it. The confirmation is permanent.
-    assert!(scene.data_dir.awaits_first_contact().unwrap());
-    scene.data_dir.end_first_contact().unwrap();
+    assert!(scene.data_dir.is_roster_unconfirmed().unwrap());
+    scene.data_dir.mark_roster_confirmed().unwrap();
     // Repeating the step, as after a lost response, changes nothing.
     assert_eq!(
         verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment)
@@ -182,7 +182,7 @@ fn a_request_and_its_welcome_make_a_member() {
             .digest(),
         roster.digest()
     );
-    assert!(!scene.data_dir.awaits_first_contact().unwrap());
+    assert!(!scene.data_dir.is_roster_unconfirmed().unwrap());
 }
 
 #[test]
@@ -234,20 +234,20 @@ fn a_roster_with_an_earlier_recovery_key_gives_a_warning() {
 #[test]
 fn a_second_request_uses_the_same_identity_and_keys() {
     let scene = scene();
-    let (_, again) = build_enrolment_request(&scene.data_dir, &scene.keys, order(), LATER).unwrap();
+    let (_, again) = ensure_keys_and_build_request(&scene.data_dir, &scene.keys, order(), LATER).unwrap();
     let first = scene.request.body();
     let again = again.body();
     assert_eq!((first.hub, &first.log_manifest), (again.hub, &again.log_manifest));
     assert_eq!((&first.tls_key, &first.encryption_keys), (&again.tls_key, &again.encryption_keys));
     let other = EnrolmentParams { domain: "lu.hub.example".into(), ..order() };
     assert!(matches!(
-        build_enrolment_request(&scene.data_dir, &scene.keys, other, LATER),
+        ensure_keys_and_build_request(&scene.data_dir, &scene.keys, other, LATER),
         Err(EnrolError::OtherDomain { .. })
     ));
     scene.keys.destroy(&name("log-p384")).unwrap();
     scene.keys.generate_p384(&name("log-p384")).unwrap();
     assert!(matches!(
-        build_enrolment_request(&scene.data_dir, &scene.keys, order(), LATER),
+        ensure_keys_and_build_request(&scene.data_dir, &scene.keys, order(), LATER),
         Err(EnrolError::OtherLogKeys(_))
     ));
 }
@@ -387,6 +387,6 @@ async fn a_running_hub_takes_only_the_named_policy_from_a_packet() {
     packet.insert(PartKind::POLICY, named.to_bytes());
     packet.insert(PartKind::POLICY, other.to_bytes());
     assert_eq!(adopt_welcome(lifecycle, &packet.to_bytes()).unwrap().roster_version, 2);
-    assert!(policy::is_stored(&running.services.policy, &named.digest()).unwrap());
-    assert!(!policy::is_stored(&running.services.policy, &other.digest()).unwrap());
+    assert!(policy::is_bundle_stored(&running.services.policy, &named.digest()).unwrap());
+    assert!(!policy::is_bundle_stored(&running.services.policy, &other.digest()).unwrap());
 }

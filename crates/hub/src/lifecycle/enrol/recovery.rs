@@ -46,7 +46,7 @@ pub fn fingerprint(key: &EncryptionPublicKey) -> String {
 /// Reads the key pair of an earlier run, or generates one and writes it with mode 0600.
 pub fn read_or_create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
     match read(path) {
-        Err(RecoveryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => create(path),
+        Err(RecoveryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => generate_and_save_key(path),
         read => read.map(|file| file.pair),
     }
 }
@@ -127,7 +127,7 @@ fn parse_key_pair(hex: &str) -> Option<EncryptionKeyPair> {
     EncryptionKeyPair::from_secret_bytes(&secret).ok()
 }
 
-fn create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
+fn generate_and_save_key(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
     let io_error = |source| RecoveryError::Io { path: path.to_owned(), source };
     let pair = EncryptionKeyPair::generate()?;
     let hex = Zeroizing::new(HEXLOWER.encode(&*pair.to_secret_bytes()));

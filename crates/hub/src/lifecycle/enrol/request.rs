@@ -43,7 +43,7 @@ pub struct EnrolmentParams {
 ///
 /// The consortium is the group of hubs that share with each other, and its officers decide who joins. Running this
 /// again reuses the keys, so an interrupted attempt can simply be repeated.
-pub fn build_enrolment_request(
+pub fn ensure_keys_and_build_request(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     params: EnrolmentParams,
@@ -115,7 +115,7 @@ fn create_keys_and_manifest(
 }
 
 /// Builds the evidence for a designation act from the document's digest.
-pub fn designation_evidence(document: &[u8]) -> VettingEvidence {
+pub fn build_designation_evidence(document: &[u8]) -> VettingEvidence {
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(digest::digest(&digest::SHA256, document).as_ref());
     VettingEvidence { kind: DESIGNATION.to_owned(), digest: sha256 }

@@ -62,7 +62,7 @@ impl PresentedCertificate {
     fn present_stored_chain(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.load_certificates()?;
         let stored: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
-        let chain = if self.must_wait_for_peers(lifecycle, &stored) { self.chain.clone() } else { stored };
+        let chain = if self.update_and_check_peer_wait(lifecycle, &stored) { self.chain.clone() } else { stored };
 
         let roster = lifecycle.membership.snapshot().roster.digest();
         let seen = Some((roster, lifecycle.renewal.key_changes.load(Ordering::Relaxed)));
@@ -83,7 +83,7 @@ impl PresentedCertificate {
 
     /// Whether to keep presenting the current chain. Peers refuse a new key or root until they have the roster that lists it, and this
     /// hub may be the only one that can give them that roster.
-    fn must_wait_for_peers(&mut self, lifecycle: &LifecycleService, next: &[CertificateDer<'static>]) -> bool {
+    fn update_and_check_peer_wait(&mut self, lifecycle: &LifecycleService, next: &[CertificateDer<'static>]) -> bool {
         let key = |chain: &[CertificateDer<'static>]| spki_digest(chain.first()?).ok();
         let needs_roster = key(next) != key(&self.chain) || next.get(1) != self.chain.get(1);
         if !needs_roster

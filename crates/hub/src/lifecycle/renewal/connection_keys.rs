@@ -40,11 +40,11 @@ impl ConnectionKeys {
         let leaf = certificates.chain.first().map(|leaf| CertificateDer::from(leaf.as_slice()));
         let certified = leaf.and_then(|leaf| spki_digest(&leaf).ok());
 
-        let held = tls_keys(&*lifecycle.keys)?;
+        let held = load_tls_keys(&*lifecycle.keys)?;
         let tls = select_tls_key(&held, hub, certified).ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
         let next_tls = find_tls_successor(lifecycle, &held, hub, &tls);
 
-        let authentication = authentication_keys(&*lifecycle.keys)?;
+        let authentication = load_authentication_keys(&*lifecycle.keys)?;
         let listed = authentication.into_iter().find(|(_, key)| *key == hub.authentication_key);
         let authentication = listed.ok_or(RenewalError::KeyMissing("the roster's authentication key"))?;
 
@@ -71,7 +71,7 @@ fn find_tls_successor(
     hub: &HubEntry,
     (current_name, current_key): &NamedPublicKey<P384PublicKey>,
 ) -> Option<NamedPublicKey<P384PublicKey>> {
-    let is_newer = |key: &P384PublicKey| tls_listed_since(lifecycle, key) > tls_listed_since(lifecycle, current_key);
+    let is_newer = |key: &P384PublicKey| find_first_roster_listing_key(lifecycle, key) > find_first_roster_listing_key(lifecycle, current_key);
     held.iter().find(|(name, key)| name != current_name && is_tls_key_listed(hub, key) && is_newer(key)).cloned()
 }
 
@@ -79,29 +79,29 @@ fn is_tls_key_listed(hub: &HubEntry, key: &P384PublicKey) -> bool {
     hub.tls_keys.contains(&p384_spki_digest(key))
 }
 
-fn tls_listed_since(lifecycle: &LifecycleService, key: &P384PublicKey) -> Option<RosterVersion> {
+fn find_first_roster_listing_key(lifecycle: &LifecycleService, key: &P384PublicKey) -> Option<RosterVersion> {
     let digest = p384_spki_digest(key);
-    lifecycle.membership.first_version_listing(|hub| hub.tls_keys.contains(&digest))
+    lifecycle.membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&digest))
 }
 
 /// The TLS keys in the key store.
-pub fn tls_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<P384PublicKey>>, KeyStoreError> {
+pub fn load_tls_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<P384PublicKey>>, KeyStoreError> {
     load_held_keys(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
 }
 
 /// The authentication keys in the key store.
-pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<MlDsa65PublicKey>>, KeyStoreError> {
+pub fn load_authentication_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<MlDsa65PublicKey>>, KeyStoreError> {
     load_held_keys(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
 }
 
 /// The name of the listed authentication key. If that is missing, the standard name, which officers will refuse.
-pub(crate) fn authentication_key_name(
+pub(crate) fn find_authentication_key_name(
     lifecycle: &LifecycleService,
     keys: &dyn KeyStore,
 ) -> Result<KeyName, KeyStoreError> {
     let snapshot = lifecycle.membership.snapshot();
     let listed = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
-    let held = authentication_keys(keys)?.into_iter().find(|(_, key)| Some(key) == listed);
+    let held = load_authentication_keys(keys)?.into_iter().find(|(_, key)| Some(key) == listed);
     match held {
         Some((name, _)) => Ok(name),
         None => Ok(HubKeyNames::standard()?.authentication),
@@ -116,11 +116,11 @@ pub fn build_identity(
 ) -> Result<Identity, KeyStoreError> {
     let standard = HubKeyNames::standard()?;
     let certified = chain.first().and_then(|leaf| spki_digest(leaf).ok());
-    let held = tls_keys(&**keys)?.into_iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified);
+    let held = load_tls_keys(&**keys)?.into_iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified);
     // If no key matches the certificate, use the default key name, so that the transport reports the error.
     let key = held.map_or(standard.tls, |(name, _)| name);
 
-    let mut authentication: Vec<_> = authentication_keys(&**keys)?.into_iter().map(|(name, _)| name).collect();
+    let mut authentication: Vec<_> = load_authentication_keys(&**keys)?.into_iter().map(|(name, _)| name).collect();
     if authentication.is_empty() {
         authentication.push(standard.authentication);
     }
@@ -129,7 +129,7 @@ pub fn build_identity(
     Ok(Identity { hub, tls, keys: keys.clone(), authentication_keys: authentication })
 }
 
-pub(super) fn next_tls_key(
+pub(super) fn ensure_next_tls_key(
     lifecycle: &LifecycleService,
     current: &ConnectionKeys,
 ) -> Result<NamedPublicKey<P384PublicKey>, KeyStoreError> {
@@ -137,26 +137,26 @@ pub(super) fn next_tls_key(
         return Ok(waiting.clone());
     }
 
-    let was_listed = |key: &P384PublicKey| tls_listed_since(lifecycle, key).is_some();
+    let was_listed = |key: &P384PublicKey| find_first_roster_listing_key(lifecycle, key).is_some();
     let snapshot = lifecycle.membership.snapshot();
     let is_listed = |key: &P384PublicKey| snapshot.roster.hub_by_spki(&p384_spki_digest(key)).is_some();
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.tls;
     let in_use = |(name, key): &NamedPublicKey<P384PublicKey>| *name == current.tls.0 || is_listed(key);
-    reuse_or_generate_key(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
+    reuse_or_generate_key(keys, &standard, load_tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
 
-pub(super) fn next_authentication_key(
+pub(super) fn ensure_next_authentication_key(
     lifecycle: &LifecycleService,
     current: &ConnectionKeys,
 ) -> Result<NamedPublicKey<MlDsa65PublicKey>, KeyStoreError> {
     let was_listed = |key: &MlDsa65PublicKey| {
-        lifecycle.membership.first_version_listing(|hub| hub.authentication_key == *key).is_some()
+        lifecycle.membership.find_first_version_with_hub(|hub| hub.authentication_key == *key).is_some()
     };
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.authentication;
     let in_use = |(name, _): &NamedPublicKey<MlDsa65PublicKey>| *name == current.authentication.0;
-    reuse_or_generate_key(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| {
+    reuse_or_generate_key(keys, &standard, load_authentication_keys(keys)?, in_use, was_listed, |name| {
         keys.generate_ml_dsa_65(name)
     })
 }

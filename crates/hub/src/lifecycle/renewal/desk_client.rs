@@ -63,7 +63,7 @@ impl DeskClient {
             return Err(DeskError::Address);
         }
         let port = port.parse().map_err(|_| DeskError::Address)?;
-        Ok(Self { host: host.to_owned(), port, proxy: network.proxy()? })
+        Ok(Self { host: host.to_owned(), port, proxy: network.load_proxy()? })
     }
 
     /// Fetches the welcome bundle of the hub that signed the request.

@@ -90,7 +90,7 @@ fn destroy_expired_encryption_keys(
         return Ok(());
     }
 
-    let replicated_time = all_logs_replicated_until(lifecycle, snapshot)?;
+    let replicated_time = find_oldest_replication_time(lifecycle, snapshot)?;
     for period in held.into_keys().filter(|period| has_active_successor(hub, *period, replicated_time)) {
         // Grants and deliveries encrypted to this key may still be in transit.
         let name = format!("{FOLLOWED}/{period}");
@@ -118,7 +118,7 @@ fn destroy_encryption_key(
 }
 
 /// The time up to which every other writing hub is replicated, by their clocks, since ours may be wrong.
-fn all_logs_replicated_until(
+fn find_oldest_replication_time(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
 ) -> Result<UnixSeconds, RenewalError> {

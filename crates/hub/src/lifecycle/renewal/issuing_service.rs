@@ -80,7 +80,7 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
         if is_call_due(&lifecycle, last_success, now) {
-            let succeeded = contact_service(&lifecycle, &settings).await;
+            let succeeded = sync_and_record_outcome(&lifecycle, &settings).await;
             last_success = if succeeded { Some(now) } else { None };
         }
         if last_success.is_some() {
@@ -110,7 +110,7 @@ fn is_call_due(lifecycle: &LifecycleService, last_success: Option<UnixSeconds>, 
 }
 
 /// Calls the service, if there is one, and records the result. Returns false after a failure.
-async fn contact_service(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
+async fn sync_and_record_outcome(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
     let roster = lifecycle.membership.snapshot().roster.clone();
     let listed = roster.extensions().desk();
     let address = match settings.address(listed) {
@@ -216,13 +216,13 @@ async fn exchange_rosters(
     }
 
     if local_version <= remote_version {
-        fetch_newer_rosters(lifecycle, client, local_version, remote_version).await?;
+        fetch_and_apply_rosters(lifecycle, client, local_version, remote_version).await?;
     }
     Ok(())
 }
 
 /// Fetches and accepts each roster from `local_version` to `remote_version`, inclusive.
-async fn fetch_newer_rosters(
+async fn fetch_and_apply_rosters(
     lifecycle: &LifecycleService,
     client: &DeskClient,
     local_version: RosterVersion,
@@ -247,7 +247,7 @@ async fn renew_certificate_if_due(
     client: &DeskClient,
     issuer: Option<&str>,
 ) -> Result<(), IssuerError> {
-    let Some(keys) = block_in_place(|| keys_due_for_certificate(lifecycle, issuer))? else { return Ok(()) };
+    let Some(keys) = block_in_place(|| select_keys_if_certificate_due(lifecycle, issuer))? else { return Ok(()) };
     let request = block_in_place(|| request::build_certificate_request_for_keys(lifecycle, &keys))?;
     let certificates = client.request_certificates(&request).await?;
     let key = p384_spki_digest(&keys.next_tls.as_ref().unwrap_or(&keys.tls).1);
@@ -265,7 +265,7 @@ async fn update_revocation_list(lifecycle: &LifecycleService, client: &DeskClien
 
 /// The hub's keys, if a certificate is due: after two thirds of its lifetime, or at once for a new key or a new `issuer` (the
 /// digest of the issuing CA's certificate).
-fn keys_due_for_certificate(
+fn select_keys_if_certificate_due(
     lifecycle: &LifecycleService,
     issuer: Option<&str>,
 ) -> Result<Option<ConnectionKeys>, IssuerError> {
@@ -312,7 +312,7 @@ fn install_certificates(
 
     // On the day of its issue, the service sends the same leaf again, also with a new certificate of the issuing CA.
     let before =
-        if renews_only_issuer(&installed, leaf, issuing) { None } else { installed.first().map(Vec::as_slice) };
+        if is_issuer_only_renewal(&installed, leaf, issuing) { None } else { installed.first().map(Vec::as_slice) };
     if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !is_valid_successor(&leaf.0, before, key) {
         return Err(IssuerError::Useless);
     }
@@ -326,7 +326,7 @@ fn install_certificates(
 }
 
 /// Whether `leaf` expires with the installed one, and `issuing` is another CA certificate that lasts at least as long.
-fn renews_only_issuer(installed: &[Vec<u8>], leaf: &CertificateDer, issuing: &CertificateDer) -> bool {
+fn is_issuer_only_renewal(installed: &[Vec<u8>], leaf: &CertificateDer, issuing: &CertificateDer) -> bool {
     let expiry = |der: &Vec<u8>| CertificateValidity::from_der(der).map(|life| life.until);
     installed.first().and_then(expiry) == expiry(&leaf.0)
         && installed.get(1).is_some_and(|before| *before != issuing.0 && expiry(before) <= expiry(&issuing.0))

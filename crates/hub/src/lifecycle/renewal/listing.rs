@@ -9,7 +9,7 @@ use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_token::{KeyStore, KeyStoreError};
 
 use super::RenewalError;
-use super::connection_keys::{authentication_keys, tls_keys};
+use super::connection_keys::{load_authentication_keys, load_tls_keys};
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
@@ -32,8 +32,8 @@ pub struct HeldKeyMaterial<'a> {
 impl HeldKeyMaterial<'_> {
     /// The current or future keys and settings in `entry` that this hub lacks. Expired keys are ignored: they may be destroyed.
     pub fn find_mismatches(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
-        let tls: Vec<_> = tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
-        let authentication = authentication_keys(self.keys)?;
+        let tls: Vec<_> = load_tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
+        let authentication = load_authentication_keys(self.keys)?;
         let rules = [
             ("domain", entry.domain == self.manifest.value().origin.domain()),
             ("TLS key", entry.tls_keys.iter().all(|key| tls.contains(key))),
@@ -89,7 +89,7 @@ pub(super) fn find_node_mismatches(
     }
 
     // The recovery key is offline, so it can only be compared with the one in the hub's first roster entry.
-    let enrolled = lifecycle.membership.first_listing(&lifecycle.me);
+    let enrolled = lifecycle.membership.find_earliest_hub_entry(&lifecycle.me);
     if enrolled.is_some_and(|first| first.recovery_key != entry.recovery_key) {
         mismatches.push("recovery key");
     }

@@ -43,7 +43,7 @@ pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
         let snapshot = changes.borrow_and_update().clone();
         cresset_tasks::block_in_place(|| {
             apply_roster_once(&lifecycle, &snapshot, &mut applied_roster);
-            rotate_keys(&lifecycle, &snapshot, &mut cleaner);
+            log_and_retire_keys(&lifecycle, &snapshot, &mut cleaner);
         });
 
         tokio::select! {
@@ -69,7 +69,7 @@ fn apply_roster_once(
 }
 
 /// Logs the keys that have come into use, and destroys those that have expired.
-fn rotate_keys(
+fn log_and_retire_keys(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     cleaner: &mut expired_keys::ExpiredKeyCleaner,

@@ -10,7 +10,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_token::KeyName;
 
 use super::RenewalError;
-use super::connection_keys::{ConnectionKeys, authentication_keys, tls_keys};
+use super::connection_keys::{ConnectionKeys, load_authentication_keys, load_tls_keys};
 use crate::lifecycle::LifecycleService;
 use crate::membership::MembershipSnapshot;
 
@@ -63,9 +63,9 @@ fn destroy_replaced_tls_keys(
     tls_name: &KeyName,
 ) -> Result<(), RenewalError> {
     // A key that was never listed belongs to a pending request, and stays.
-    for (name, key) in tls_keys(&*lifecycle.keys)? {
+    for (name, key) in load_tls_keys(&*lifecycle.keys)? {
         let key = p384_spki_digest(&key);
-        let was_listed = || lifecycle.membership.first_version_listing(|hub| hub.tls_keys.contains(&key)).is_some();
+        let was_listed = || lifecycle.membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&key)).is_some();
         if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
             lifecycle.keys.destroy(&name)?;
             tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
@@ -81,8 +81,8 @@ fn destroy_replaced_authentication_keys(
     hub: &HubEntry,
 ) -> Result<bool, RenewalError> {
     let mut has_keys_left = false;
-    for (name, key) in authentication_keys(&*lifecycle.keys)? {
-        let was_listed = || lifecycle.membership.first_version_listing(|hub| hub.authentication_key == key).is_some();
+    for (name, key) in load_authentication_keys(&*lifecycle.keys)? {
+        let was_listed = || lifecycle.membership.find_first_version_with_hub(|hub| hub.authentication_key == key).is_some();
         if key == hub.authentication_key || !was_listed() {
             continue;
         }
@@ -105,7 +105,7 @@ fn all_peers_know_authentication_key(
     snapshot: &MembershipSnapshot,
     hub: &HubEntry,
 ) -> bool {
-    let since = lifecycle.membership.first_version_listing(|entry| entry.authentication_key == hub.authentication_key);
+    let since = lifecycle.membership.find_first_version_with_hub(|entry| entry.authentication_key == hub.authentication_key);
     let peers = lifecycle.network.peers();
     let knows = |other: &HubEntry| {
         peers.iter().any(|peer| peer.hub == other.id && !peer.limited && Some(peer.roster_version) >= since)

@@ -13,7 +13,7 @@ use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 use super::RenewalError;
 use super::connection_keys::{
-    ConnectionKeys, NamedPublicKey, authentication_keys, next_authentication_key, next_tls_key, tls_keys,
+    ConnectionKeys, NamedPublicKey, load_authentication_keys, ensure_next_authentication_key, ensure_next_tls_key, load_tls_keys,
 };
 use super::listing::meets_listed_custody;
 use super::supplement::RecoverySupplement;
@@ -75,38 +75,38 @@ pub fn build_certificate_request(
     hub: HubId,
     now: UnixSeconds,
 ) -> Result<RenewalRequest, KeyStoreError> {
-    sign_with_held_keys(keys, consortium, hub, now, &authentication_keys(keys)?)
+    build_request_for_held_keys(keys, consortium, hub, now, &load_authentication_keys(keys)?)
 }
 
 /// A request that also verifies under a roster which this hub has not seen yet, and which may list its next keys.
 pub(super) fn build_membership_proof(lifecycle: &LifecycleService) -> Result<RenewalRequest, RenewalError> {
-    let mut authentication = authentication_keys(&*lifecycle.keys)?;
+    let mut authentication = load_authentication_keys(&*lifecycle.keys)?;
     let snapshot = lifecycle.membership.snapshot();
     let current = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
     // A request has room for two keys, so leave out those that were replaced.
     authentication.retain(|(_, key)| {
         Some(key) == current
-            || lifecycle.membership.first_version_listing(|hub| hub.authentication_key == *key).is_none()
+            || lifecycle.membership.find_first_version_with_hub(|hub| hub.authentication_key == *key).is_none()
     });
     let log = &lifecycle.log;
-    Ok(sign_with_held_keys(&*lifecycle.keys, log.consortium, lifecycle.me, log.now(), &authentication)?)
+    Ok(build_request_for_held_keys(&*lifecycle.keys, log.consortium, lifecycle.me, log.now(), &authentication)?)
 }
 
-fn sign_with_held_keys(
+fn build_request_for_held_keys(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
     hub: HubId,
     now: UnixSeconds,
     all_authentication: &[NamedPublicKey<MlDsa65PublicKey>],
 ) -> Result<RenewalRequest, KeyStoreError> {
-    let all_tls = tls_keys(keys)?;
+    let all_tls = load_tls_keys(keys)?;
     let (Some(tls), Some((authentication, _))) = (all_tls.first(), all_authentication.first()) else {
         return Err(KeyStoreError::NotFound { name: "tls or auth".into() });
     };
     let next_tls = all_tls.get(1);
     let next_authentication = all_authentication.get(1);
     let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication };
-    sign_request(keys, consortium, hub, now, Vec::new(), &signers)
+    build_signed_request(keys, consortium, hub, now, Vec::new(), &signers)
 }
 
 /// [`build_certificate_request`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
@@ -118,7 +118,7 @@ pub(super) fn build_certificate_request_for_keys(
     let authentication = &keys.authentication.0;
     let next_tls = keys.next_tls.as_ref();
     let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication: None };
-    Ok(sign_request(
+    Ok(build_signed_request(
         &*lifecycle.keys,
         lifecycle.log.consortium,
         lifecycle.me,
@@ -148,13 +148,13 @@ pub fn prepare_renewal(
 
     // Generate each kind of key that is asked for, or reuse one that still waits to be listed.
     let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
-    let log = if options.log { next_log_keys(lifecycle, hub)? } else { None };
+    let log = if options.log { ensure_next_log_keys(lifecycle, hub)? } else { None };
     let encryption =
         if options.encryption { ensure_future_encryption_keys(lifecycle, hub, options.at_once)? } else { Vec::new() };
     // A key that waits for its certificate stays listed, whatever else is asked for.
-    let next_tls = if options.tls { Some(next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
+    let next_tls = if options.tls { Some(ensure_next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
     let next_authentication =
-        if options.authentication { Some(next_authentication_key(lifecycle, &current)?) } else { None };
+        if options.authentication { Some(ensure_next_authentication_key(lifecycle, &current)?) } else { None };
     lifecycle.renewal.record_key_change();
 
     let pairs: Vec<_> = encryption.iter().map(|(entry, pair)| (entry.period, pair.clone())).collect();
@@ -169,7 +169,7 @@ pub fn prepare_renewal(
     };
     let entries = encryption.into_iter().map(|(key, _)| key).collect();
     let now = lifecycle.log.now();
-    let request = sign_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
+    let request = build_signed_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
 
     // The hub's offline recovery file lacks the new secret keys, so encrypt them into a supplement for it.
     let supplement = seal_supplement(lifecycle, hub, &pairs)?;
@@ -202,7 +202,7 @@ fn seal_supplement(
 }
 
 /// Builds a renewal request and signs it with each of `signers`, which proves that this hub holds those keys.
-fn sign_request(
+fn build_signed_request(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
     hub: HubId,
@@ -253,7 +253,7 @@ fn sign_with_each_key(
 }
 
 /// The next log key pair; `None` once the log has ended.
-fn next_log_keys(
+fn ensure_next_log_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
 ) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
@@ -279,7 +279,7 @@ fn ensure_future_encryption_keys(
     let held = lifecycle.membership.encryption_keys();
 
     let mut keys = Vec::new();
-    for (period, active_from) in periods_after(last.period, last.active_from, lifecycle.log.now(), at_once) {
+    for (period, active_from) in plan_future_key_periods(last.period, last.active_from, lifecycle.log.now(), at_once) {
         let pair = match held.get(&period) {
             Some(pair) => pair.clone(),
             None => {
@@ -296,7 +296,7 @@ fn ensure_future_encryption_keys(
 }
 
 /// Numbers and beginnings of the periods after the last one listed, up to a year from now.
-fn periods_after(
+fn plan_future_key_periods(
     last: KeyPeriod,
     last_from: UnixSeconds,
     now: UnixSeconds,
@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     fn periods(last_from: u64, now: u64, at_once: bool) -> Vec<(u64, u64)> {
-        let periods = periods_after(
+        let periods = plan_future_key_periods(
             KeyPeriod(4),
             UnixSeconds(last_from * SECONDS_PER_DAY),
             UnixSeconds(now * SECONDS_PER_DAY),

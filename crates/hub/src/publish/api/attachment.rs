@@ -15,7 +15,7 @@ use cresset_provenance::objects::ObjectRecord;
 use super::submit;
 use crate::catalog::history;
 use crate::catalog::manifests::ManifestCatalog;
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::publish::hold::queue;
@@ -24,7 +24,7 @@ use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
 use crate::publish::release::report::{describe_held_publish, describe_planned_object};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishResponse;
-use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person, derived};
+use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person_approval, derived};
 
 /// Maximum distance in the log from a RELEASE entry to its per-recipient views: each hub has at most one view and one key grant.
 const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
@@ -72,7 +72,7 @@ impl Publisher {
         let planned = self.plan_and_screen_manifest(user, &document, &parameters)?;
 
         // If the same manifest is waiting already, answer as for the first request.
-        if let Some(response) = self.find_held_manifest(&planned)? {
+        if let Some(response) = self.describe_manifest_if_held(&planned)? {
             return Ok(response);
         }
 
@@ -95,7 +95,7 @@ impl Publisher {
     }
 
     /// The response for a manifest that is on hold already.
-    fn find_held_manifest(&self, planned: &PlannedPublish) -> Result<Option<PublishResponse>, ServiceError> {
+    fn describe_manifest_if_held(&self, planned: &PlannedPublish) -> Result<Option<PublishResponse>, ServiceError> {
         for (number, held) in queue::list(self)? {
             if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
                 let objects = vec![describe_planned_object(self, planned)];
@@ -109,7 +109,7 @@ impl Publisher {
     /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
     pub fn find_key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let mut holders = BTreeSet::new();
-        for record in own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
+        for record in load_own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
             holders.extend(self.find_release_table(record)?.iter().flat_map(find_key_recipients));
             for release in history::load_history_releases(&self.store, record)? {
                 holders.extend(self.find_release_table(&release)?.iter().flat_map(find_key_recipients));
@@ -173,7 +173,7 @@ impl Publisher {
 
         // The approvals of a saved plan are checked when it is executed.
         if !has_saved_plan {
-            check_second_person(self, planned)?;
+            check_second_person_approval(self, planned)?;
         }
         Ok(check_quality(self, planned)?)
     }

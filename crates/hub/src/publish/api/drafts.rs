@@ -42,7 +42,7 @@ impl Publisher {
         if let Some(record) = self.catalog.current_version(id)?.live().filter(is_base) {
             return Ok(Some(DraftBase { publisher: self, record, is_live: true }));
         }
-        let record = self.catalog.versions(id)?.into_iter().find(is_base);
+        let record = self.catalog.load_version_history(id)?.into_iter().find(is_base);
         Ok(record.map(|record| DraftBase { publisher: self, record, is_live: false }))
     }
 }
@@ -57,7 +57,7 @@ impl DraftBase<'_> {
     /// any unit in place of the object's.
     pub fn profile(&self) -> Result<Option<DraftProfile>, StoreError> {
         let Ok(strictest) = codec::decode::<Marking>(&self.record.marking, SHARE_BYTES_MAX) else { return Ok(None) };
-        let summary = self.publisher.catalog.summary(&self.record)?;
+        let summary = self.publisher.catalog.load_summary(&self.record)?;
         Ok(summary.map(|summary| DraftProfile::new(&self.publisher.detectors, summary, &strictest, Vec::new())))
     }
 

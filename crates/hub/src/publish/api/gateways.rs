@@ -17,7 +17,7 @@ use crate::publish::hold::queue;
 use crate::publish::hold::queue::{HeldPublish, HoldError};
 use crate::publish::intake::normalise;
 use crate::publish::intake::parsing::parse_and_mark;
-use crate::publish::{PublishError, Publisher, read_single_object};
+use crate::publish::{PublishError, Publisher, parse_and_mark_single_object};
 
 /// A stored version that establishes who owns an object. It discloses no content.
 pub struct KnownVersion(ObjectRecord);
@@ -57,13 +57,13 @@ impl Publisher {
     }
 
     /// Whether the policy in force is the one that the roster names, and the hub is not leaving.
-    pub fn is_policy_settled(&self) -> bool {
+    pub fn is_policy_current_and_not_leaving(&self) -> bool {
         self.policy.engine_for_release(&self.membership.snapshot()).is_ok()
             && self.log.leaving.check_not_leaving().is_ok()
     }
 
     /// Identifies all inputs to a release decision except the document, so that callers can detect changes.
-    pub fn release_rule_fingerprints(&self) -> Vec<Vec<u8>> {
+    pub fn collect_release_rule_fingerprints(&self) -> Vec<Vec<u8>> {
         let snapshot = self.membership.snapshot();
         let mut rules = vec![self.checks.describe_requirements().into_bytes(), snapshot.roster.digest().0.to_vec()];
         rules.extend(self.policy.current_engine().bundles().iter().map(|bundle| bundle.0.to_vec()));
@@ -83,7 +83,7 @@ impl Publisher {
 
     /// Parses a document of one object without a media type, and marks it as a release would now.
     pub fn parse_single_object(&self, document: &[u8]) -> Result<CtiObject, PublishError> {
-        read_single_object(self, self.find_format(None), document)
+        parse_and_mark_single_object(self, self.find_format(None), document)
     }
 
     /// Like [`Self::parse_single_object`], but returns a view that a reader can filter.
@@ -126,8 +126,8 @@ impl Publisher {
     }
 
     /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.
-    pub fn known_versions(&self, id: &ObjectUuid) -> Result<Vec<KnownVersion>, StoreError> {
-        Ok(ownership::accepted_versions(&self.store, id)?.into_iter().map(KnownVersion).collect())
+    pub fn list_known_versions(&self, id: &ObjectUuid) -> Result<Vec<KnownVersion>, StoreError> {
+        Ok(ownership::load_accepted_versions(&self.store, id)?.into_iter().map(KnownVersion).collect())
     }
 
     /// Whether a version was stored without going to any other hub.

@@ -5,7 +5,7 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use crate::catalog::ownership::{Claimant, Owner, OwnershipResolver, ReplacedContent, accepted_versions};
+use crate::catalog::ownership::{Claimant, Owner, OwnershipResolver, ReplacedContent, load_accepted_versions};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::hold::queue::{self, HoldError};
@@ -26,12 +26,12 @@ pub struct OwnershipClaim<'c> {
 impl Publisher {
     /// The owner of a stored object, regardless of visibility.
     pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
-        self.catalog.owner(object)
+        self.catalog.find_owner(object)
     }
 
     /// Assigns a stored object to an organisation, if the operators currently own it.
     pub fn assign_to_organisation(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
-        self.catalog.assign_to_organisation(object, organisation)
+        self.catalog.assign_if_operator_owned(object, organisation)
     }
 
     /// Ranks the owners of objects that share a STIX id.
@@ -51,8 +51,8 @@ impl Publisher {
     /// Whether the object, stored or on hold, belongs to another owner. That includes objects in another format, since each format
     /// has its own gateway and roles.
     pub fn has_other_owner(&self, claim: &OwnershipClaim<'_>) -> Result<bool, HoldError> {
-        let versions = accepted_versions(&self.store, &claim.object)?;
-        if let Some(owner) = self.catalog.owner_of_versions(&versions)? {
+        let versions = load_accepted_versions(&self.store, &claim.object)?;
+        if let Some(owner) = self.catalog.find_owner_of_versions(&versions)? {
             let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
             return Ok(is_other_format || !Owner::Organisation(claim.organisation).may_change(owner));
         }
@@ -69,11 +69,11 @@ impl Publisher {
         }
 
         let covers_all_versions = |known: Claimant| known.organisation == claim.organisation && known.version.is_none();
-        if self.catalog.owner(&claim.object)?.is_none()
+        if self.catalog.find_owner(&claim.object)?.is_none()
             && !self.catalog.load_claimant(&claim.object)?.is_some_and(covers_all_versions)
         {
             let claimant = Claimant { organisation: claim.organisation, version: claim.version };
-            self.catalog.set_claimant(&claim.object, Some(claimant))?;
+            self.catalog.set_or_clear_claimant(&claim.object, Some(claimant))?;
         }
         Ok(())
     }
@@ -82,8 +82,8 @@ impl Publisher {
     pub fn remove_claim_if_unused(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
         let claimant = self.catalog.load_claimant(&claim.object)?;
         let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);
-        if is_own && self.catalog.owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
-            self.catalog.set_claimant(&claim.object, None)?;
+        if is_own && self.catalog.find_owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
+            self.catalog.set_or_clear_claimant(&claim.object, None)?;
         }
         Ok(())
     }
@@ -99,7 +99,7 @@ impl Publisher {
         for view in self.parse_draft_views(media_type, document)? {
             let object = view.share().uuid;
             let whole = |owner| ReplacedContent { id: object.hyphenated(), object, owner, is_superseded: true };
-            replaced.extend(self.catalog.owner(&object)?.map(whole));
+            replaced.extend(self.catalog.find_owner(&object)?.map(whole));
 
             if view.share().media_type == STIX_MEDIA_TYPE {
                 let stix = to_stix(&self.catalog.formats, &view)

@@ -164,7 +164,7 @@ impl Publisher {
     /// Turns a query into publish parameters. Fails for an unknown hub, group or retention class, or an invalid
     /// time.
     pub fn resolve_parameters(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
-        let parse_time = |text| destroy_by::parse_time(text, self.log.now());
+        let parse_time = |text| destroy_by::parse_future_time(text, self.log.now());
         let parse_period = |class| destroy_by::resolve_retention_class(&self.retention_classes, class);
         Ok(PublishParameters {
             addressing: self.resolve_addressing(query)?,
@@ -261,7 +261,7 @@ fn dry_run(
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
     if query.plan_out || plans.len() == 1 {
-        check_refusals(service, &plans)?;
+        check_no_plan_is_refused(service, &plans)?;
     }
 
     // Work out the effects on earlier versions, and on other stored objects.
@@ -284,7 +284,7 @@ fn dry_run(
 }
 
 /// Fails if any plan would be refused for its content, its inputs or its destroy-by time.
-fn check_refusals(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), ServiceError> {
+fn check_no_plan_is_refused(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), ServiceError> {
     plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
     plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
     Ok(())

@@ -37,7 +37,7 @@ pub fn execute_plans(
         prepare_and_submit_batch(&mut pipeline, batch, parameters);
     }
 
-    pipeline.wait_for_all();
+    pipeline.submit_and_wait_for_all();
     pipeline.outcomes.into_values().collect()
 }
 
@@ -49,7 +49,7 @@ fn prepare_and_submit_batch(
 ) {
     if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
         // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
-        pipeline.wait_for_all();
+        pipeline.submit_and_wait_for_all();
     }
 
     // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
@@ -78,7 +78,7 @@ pub(in crate::publish) fn log_supersession_notices(
         submit_prepared(&mut pipeline, position, notice.planned, prepared, grant_lock, &PublishParameters::default());
     }
 
-    pipeline.wait_for_all();
+    pipeline.submit_and_wait_for_all();
     pipeline.outcomes.into_values().collect()
 }
 
@@ -146,7 +146,7 @@ fn append_with_grants(
 ) {
     let granted_keys = append.granted.clone();
     pipeline.enqueue_and_submit_if_full(position, planned, append);
-    pipeline.wait_for_all();
+    pipeline.submit_and_wait_for_all();
 
     let is_logged = match pipeline.outcomes.get(&position) {
         Some(ExecutionOutcome::Published(published)) => is_durable(&published.answer),

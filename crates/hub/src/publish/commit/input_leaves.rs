@@ -15,7 +15,7 @@ const EXTENSION_KEY: u32 = 1010;
 const ITEM_BYTES_MAX: usize = 72;
 
 /// Adds the leaves of a plan's inputs to its encoded decision table, as far as they fit. This extension must be the last.
-pub(in crate::publish) fn add_to_table(
+pub(in crate::publish) fn append_inputs_to_table(
     service: &Publisher,
     planned: &PlannedPublish,
     table: &mut Vec<u8>,
@@ -53,8 +53,8 @@ fn find_input_leaf(service: &Publisher, source: &LineageSource) -> Result<Option
     }
 }
 
-/// Reads what [`add_to_table`] added. `None` if the version is not derived, or was published by a release up to 0.4.0.
-pub(in crate::publish) fn read_from_table(table: &[u8]) -> Option<Vec<ParentRef>> {
+/// Reads what [`append_inputs_to_table`] added. `None` if the version is not derived, or was published by a release up to 0.4.0.
+pub(in crate::publish) fn read_inputs_from_table(table: &[u8]) -> Option<Vec<ParentRef>> {
     #[derive(Decode)]
     #[cbor(map)]
     struct Extensions {

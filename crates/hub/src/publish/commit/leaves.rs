@@ -112,7 +112,7 @@ fn start_indexing<'scope>(
 ) -> impl FnOnce() -> Result<ObjectIndexData, StoreError> {
     let identity =
         ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
-    let build_index = move || service.catalog.index_units(identity, &object.units);
+    let build_index = move || service.catalog.build_index_data(identity, &object.units);
 
     let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
     let indexer = if is_large { thread::Builder::new().spawn_scoped(scope, build_index).ok() } else { None };
@@ -123,7 +123,7 @@ fn start_indexing<'scope>(
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
-pub(in crate::publish) fn add_notice(
+pub(in crate::publish) fn add_notice_leaves(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -330,8 +330,8 @@ fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result
     if let Some((history, _)) = planned.history.as_deref() {
         history.add_to_table(&mut audit)?;
     } else {
-        logged_owner::add_to_table(service, planned, &mut audit)?;
-        input_leaves::add_to_table(service, planned, &mut audit)?;
+        logged_owner::append_owner_to_table(service, planned, &mut audit)?;
+        input_leaves::append_inputs_to_table(service, planned, &mut audit)?;
     }
     Ok(audit)
 }

@@ -14,7 +14,7 @@ use crate::publish::{PlannedPublish, Publisher};
 const EXTENSION_KEY: u32 = 1009;
 
 /// Adds the owner to an encoded decision table, if it is an organisation. Extensions must be added in the order of their keys.
-pub(in crate::publish) fn add_to_table(
+pub(in crate::publish) fn append_owner_to_table(
     service: &Publisher,
     planned: &PlannedPublish,
     table: &mut Vec<u8>,
@@ -35,7 +35,7 @@ pub(in crate::publish) fn add_to_table(
 }
 
 /// Registers the owner that the table of a release names, if any.
-pub(in crate::publish) fn restore_from_table(
+pub(in crate::publish) fn restore_owner_from_table(
     service: &Publisher,
     release: &ObjectRef,
     table: &[u8],
@@ -49,7 +49,7 @@ pub(in crate::publish) fn restore_from_table(
 
     let Ok(Extensions { owner: Some(masked) }) = minicbor::decode::<Extensions>(table) else { return Ok(()) };
     let organisation = mask_organisation(service, &release.uuid, release.version, masked);
-    service.catalog.set_claimant(&release.uuid, Some(Claimant { organisation, version: None }))
+    service.catalog.set_or_clear_claimant(&release.uuid, Some(Claimant { organisation, version: None }))
 }
 
 /// The organisation that owns the object once this version is stored. The claim of a cancelled publish does not count.
@@ -61,7 +61,7 @@ fn find_owning_organisation(service: &Publisher, planned: &PlannedPublish) -> Re
     let object = &planned.plan.object;
     let Some(Claimant { organisation, version }) = service.catalog.load_claimant(object)? else { return Ok(None) };
     let is_owner = version.is_none_or(|claimed| claimed == planned.plan.version)
-        || service.catalog.owner(object)? == Some(Owner::Organisation(organisation));
+        || service.catalog.find_owner(object)? == Some(Owner::Organisation(organisation));
     Ok(is_owner.then_some(organisation))
 }
 

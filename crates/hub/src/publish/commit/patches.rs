@@ -15,9 +15,9 @@ use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{load_release_table, own_versions};
+use crate::catalog::ownership::{load_release_table, load_own_versions};
 use crate::catalog::views::ReleasedView;
-use crate::log::erasures::version_at;
+use crate::log::erasures::find_version_at_leaf;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::plan::planner::Planner;
@@ -83,7 +83,7 @@ fn find_base(
     object: &CtiObject,
     hubs: &[HubId],
 ) -> Result<Option<(PatchBase, Vec<u8>)>, PublishError> {
-    let copies = own_versions(&service.catalog, &object.uuid)?;
+    let copies = load_own_versions(&service.catalog, &object.uuid)?;
     let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return Ok(None) };
 
     let first_released = find_release_time(service, first)?;
@@ -114,9 +114,9 @@ pub(crate) fn rebuild_whole_view(
     log: &LogId,
     index: LeafIndex,
 ) -> Result<Option<Vec<u8>>, PublishError> {
-    let Some((uuid, version)) = version_at(&service.store, log, index)? else { return Ok(None) };
+    let Some((uuid, version)) = find_version_at_leaf(&service.store, log, index)? else { return Ok(None) };
     let is_wanted = |view: &ReleasedView| view.leaf.log == *log && view.leaf.index == index && view.hubs.contains(&hub);
-    for copy in own_versions(&service.catalog, &uuid)?.iter().filter(|copy| copy.object.version == version) {
+    for copy in load_own_versions(&service.catalog, &uuid)?.iter().filter(|copy| copy.object.version == version) {
         if let Some(sent) = SentView::find(service, copy, is_wanted)? {
             return if sent.is_still_allowed(service, hub)? { sent.rebuild_payload(service) } else { Ok(None) };
         }
@@ -147,7 +147,7 @@ impl SentView {
         }
 
         let catalog = &service.catalog;
-        let leaf = catalog.views_of_copy(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
+        let leaf = catalog.load_views_of_copy(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
         let (Some(leaf), Some(table)) = (leaf, load_release_table(catalog, copy)?) else { return Ok(None) };
         if is_retracted(service, &leaf)? {
             return Ok(None);
@@ -168,7 +168,7 @@ impl SentView {
         });
         if is_full {
             // The local copy has these very bytes, which saves hashing the tree.
-            return Ok(service.catalog.payload_if_readable(&self.copy)?);
+            return Ok(service.catalog.load_payload_if_readable(&self.copy)?);
         }
         let tree = AttributeTree::build(object, self.seed.clone())?;
         Ok(Some(tree.view_attributes(&keep)?.to_bytes()))

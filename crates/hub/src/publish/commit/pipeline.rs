@@ -121,7 +121,7 @@ impl<'a> AppendPipeline<'a> {
 
         self.rounds_in_flight.push_back(round);
         while self.rounds_in_flight.len() > ROUNDS_IN_FLIGHT_MAX {
-            self.wait_for_oldest();
+            self.await_and_record_oldest_round();
         }
     }
 
@@ -170,15 +170,15 @@ impl<'a> AppendPipeline<'a> {
         }
     }
 
-    pub(in crate::publish) fn wait_for_all(&mut self) {
+    pub(in crate::publish) fn submit_and_wait_for_all(&mut self) {
         self.submit_round();
         while !self.rounds_in_flight.is_empty() {
-            self.wait_for_oldest();
+            self.await_and_record_oldest_round();
         }
         self.pending_objects.clear();
     }
 
-    fn wait_for_oldest(&mut self) {
+    fn await_and_record_oldest_round(&mut self) {
         let Some(round) = self.rounds_in_flight.pop_front() else { return };
 
         // Wait for the last response first, so that this thread is woken only once.

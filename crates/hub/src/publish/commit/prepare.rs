@@ -6,7 +6,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use parking_lot::MutexGuard;
 
-use super::leaves::{ObjectLeaves, add_notice, build_object_leaves, derive_publish_key};
+use super::leaves::{ObjectLeaves, add_notice_leaves, build_object_leaves, derive_publish_key};
 use super::pipeline::WriterState;
 use super::redelivery;
 use crate::log::records::LeafMaker;
@@ -73,27 +73,27 @@ pub(in crate::publish) fn prepare_append<'a>(
     // Refuse if releases are halted, the membership has changed since planning, the log is stuck, or the object has
     // erased or withdrawn content.
     let snapshot = service.membership.snapshot();
-    check_membership(service, &snapshot, planned)?;
+    check_halt_and_membership(service, &snapshot, planned)?;
     if writer == WriterState::Stuck {
         return Err(PublishError::WriterStuck);
     }
     suppressed::check_content_and_inputs(planned)?;
 
     // A repeated publish may leave nothing to log.
-    let changes = find_log_changes(service, planned, parameters)?;
+    let changes = plan_log_changes_and_redeliver(service, planned, parameters)?;
     if !changes.logs_version && changes.notices.is_empty() {
         return finish_without_append(service, planned, changes.previous);
     }
 
     // Approval and quality matter only for content that leaves this hub.
     if changes.logs_version && !planned.plan.releases_nothing() {
-        check_second_person(service, planned)?;
+        check_second_person_approval(service, planned)?;
         check_quality(service, planned)?;
     }
 
     // Each group of recipients needs a shared key. Issuing a missing one takes a lock.
     let maker = service.log.leaf_maker(parameters.urgent);
-    if !lock_key_grants_if_needed(service, &snapshot, &maker, planned, &changes, grants) {
+    if !lock_grants_or_check_keys(service, &snapshot, &maker, planned, &changes, grants) {
         return Ok(PrepareOutcome::NeedsGrant);
     }
 
@@ -101,7 +101,7 @@ pub(in crate::publish) fn prepare_append<'a>(
 
     // Encrypting a large object takes time, so check the membership and the object's sources again. On failure,
     // discard the new keys, which will never be logged.
-    let membership_check = check_membership(service, &service.membership.snapshot(), planned);
+    let membership_check = check_halt_and_membership(service, &service.membership.snapshot(), planned);
     if let Err(error) = membership_check.and_then(|()| derived::record_and_recheck_inputs(service, planned)) {
         append.forget_granted_keys(service);
         return Err(error);
@@ -110,7 +110,7 @@ pub(in crate::publish) fn prepare_append<'a>(
 }
 
 /// Takes the lock for new key grants if that is allowed and needed. `false` if a key is missing and may not be granted.
-fn lock_key_grants_if_needed<'a>(
+fn lock_grants_or_check_keys<'a>(
     service: &'a Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -135,7 +135,7 @@ fn lock_key_grants_if_needed<'a>(
 /// Works out what a publish must add to the log: the version itself, notices to hubs that are left with an outdated
 /// one, both or nothing. Fails if it conflicts with the stored versions. It also records in `planned` who holds
 /// earlier versions and, for a repeated publish, queues its direct deliveries again.
-fn find_log_changes(
+fn plan_log_changes_and_redeliver(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
@@ -157,7 +157,7 @@ fn find_log_changes(
     planned.earlier_holders = supersession.holders;
     if has_versions {
         repeat::check_destroy_by(service, planned)?;
-        planned.remaining_holders = repeat::find_remaining_holders(service, planned)?;
+        planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
     }
 
     // A repeat is delivered again, and needs a new release if its old messages cannot be reused.
@@ -202,7 +202,7 @@ fn load_and_check_own_records(
     records.retain(|record| record.origin == service.me);
 
     if !records.is_empty() {
-        check_author(service, planned)?;
+        check_import_status_unchanged(service, planned)?;
     }
     check_not_withdrawn(planned, &records)?;
     Ok((records, has_versions))
@@ -267,7 +267,7 @@ fn add_notices(
     append: &mut ObjectLeaves,
 ) -> Result<(), PublishError> {
     for notice in notices {
-        let Err(error) = add_notice(service, snapshot, maker, notice, append) else { continue };
+        let Err(error) = add_notice_leaves(service, snapshot, maker, notice, append) else { continue };
         if append.leaves.is_empty() {
             return Err(error);
         }
@@ -287,7 +287,7 @@ pub(in crate::publish) fn prepare_notice<'a>(
     grant_lock: &mut Option<GrantLock<'a>>,
 ) -> Result<PrepareOutcome, PublishError> {
     let snapshot = service.membership.snapshot();
-    check_membership(service, &snapshot, &notice.planned)?;
+    check_halt_and_membership(service, &snapshot, &notice.planned)?;
 
     let maker = service.log.leaf_maker(false);
     let announced = notice.planned.plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience);
@@ -295,7 +295,7 @@ pub(in crate::publish) fn prepare_notice<'a>(
     *grant_lock = service.log.audiences.lock_for_new_grants(&snapshot, service.me, maker.time, hub_groups);
 
     let mut append = ObjectLeaves::default();
-    add_notice(service, &snapshot, &maker, notice, &mut append)?;
+    add_notice_leaves(service, &snapshot, &maker, notice, &mut append)?;
     Ok(PrepareOutcome::Append(append))
 }
 
@@ -309,7 +309,7 @@ fn check_not_withdrawn(planned: &PlannedPublish, own_records: &[ObjectRecord]) -
 }
 
 /// Only an import may update an imported object, and an import may not update a locally authored one.
-fn check_author(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+fn check_import_status_unchanged(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let uuid = planned.plan.object;
     match (service.catalog.is_imported(&uuid)?, planned.foreign.is_some()) {
         (true, false) => Err(PublishError::Imported { uuid: uuid.hyphenated() }),
@@ -321,7 +321,7 @@ fn check_author(service: &Publisher, planned: &PlannedPublish) -> Result<(), Pub
 }
 
 /// Fails if policy requires a second person and none has approved exactly this release.
-pub(crate) fn check_second_person(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+pub(crate) fn check_second_person_approval(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     planned.plan.audit.check_approval().map_err(|fault| {
         let rules = planned.plan.audit.second_person_rules(&service.policy.current_engine());
         PublishError::SecondPerson { fault, rules: rules.iter().map(|rule| rule.words.clone()).collect() }
@@ -337,7 +337,7 @@ pub(crate) fn check_quality(service: &Publisher, planned: &PlannedPublish) -> Re
 }
 
 /// Fails if releases are halted, or if the roster or a recipient's status has changed since planning.
-fn check_membership(
+fn check_halt_and_membership(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     planned: &PlannedPublish,

@@ -39,7 +39,7 @@ pub(in crate::publish) fn requeue_stored_views(
     copy: &ObjectRecord,
     hubs: &BTreeSet<HubId>,
 ) -> Result<bool, StoreError> {
-    for view in service.catalog.views_of_copy(copy)?.iter().filter(|view| view.is_direct) {
+    for view in service.catalog.load_views_of_copy(copy)?.iter().filter(|view| view.is_direct) {
         for hub in view.hubs.intersection(hubs) {
             if !requeue_delivery(service, &view.leaf.log, view.leaf.index, *hub)? {
                 return Ok(false);
@@ -55,7 +55,7 @@ pub(in crate::publish) fn requeue_stored_views(
 fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) -> Result<bool, StoreError> {
     // Held until the delivery is queued, so that concurrent repeats queue it once.
     let mut indexes = service.outbox_indexes.lock();
-    let waiting = indexes.entry(recipient).or_default().list_object_deliveries(&service.log, &recipient)?;
+    let waiting = indexes.entry(recipient).or_default().refresh_and_list_object_deliveries(&service.log, &recipient)?;
     if waiting.iter().any(|(_, delivery)| delivery.index == Some(index)) {
         return Ok(true);
     }
@@ -63,7 +63,7 @@ fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipien
     // Find the envelope that was sent the first time. The log entry holds its digest.
     let leaf = service.store.logs.entry(log, index)?.leaf;
     let digest = HeaderDigest(leaf.binding.0);
-    let Some(header) = outbox::delivered_header(&service.log, &digest)? else { return Ok(false) };
+    let Some(header) = outbox::load_delivered_header(&service.log, &digest)? else { return Ok(false) };
 
     // It is useless if we no longer have it, or if the recipient has changed keys and may have destroyed the old
     // one.

@@ -15,7 +15,7 @@ use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::objects::ObjectRecord;
 
-use crate::catalog::ownership::{UNKNOWN_ROOT, accepted_versions};
+use crate::catalog::ownership::{UNKNOWN_ROOT, load_accepted_versions};
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::membership::MembershipSnapshot;
 use crate::publish::{ForeignView, PlannedPublish, PublishError, Publisher};
@@ -116,7 +116,7 @@ fn choose_seed(
     match planned.seed.clone() {
         Some(seed) => Ok(seed),
         None if has_versions => load_or_derive_seed(service, &planned.parsed.object),
-        None => Ok(new_seed(service, &planned.parsed.object)),
+        None => Ok(derive_new_seed(service, &planned.parsed.object)),
     }
 }
 
@@ -137,19 +137,19 @@ fn load_or_derive_seed(service: &Publisher, object: &CtiObject) -> Result<Attrib
             Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
         }
     }
-    Ok(new_seed(service, object))
+    Ok(derive_new_seed(service, object))
 }
 
 /// The seed of a version that is not stored, for the best scheme that every hub reads. If a restore has lost the version, the same
 /// document gets the root that its recipients know.
-fn new_seed(service: &Publisher, object: &CtiObject) -> AttributeSeed {
+fn derive_new_seed(service: &Publisher, object: &CtiObject) -> AttributeSeed {
     let allows_tree = service.membership.snapshot().roster.body().allows_compact_views();
-    if allows_tree { service.secrets.tree_seed(object) } else { service.secrets.flat_seed(object) }
+    if allows_tree { service.secrets.derive_tree_seed(object) } else { service.secrets.derive_flat_seed(object) }
 }
 
 /// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
 fn refuse_outdated_or_foreign(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
-    let versions = accepted_versions(&service.store, &object.uuid)?;
+    let versions = load_accepted_versions(&service.store, &object.uuid)?;
     if let Some(record) = versions.iter().find(|record| record.origin != service.me) {
         let origin = service.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
         return Err(PublishError::ForeignObject { uuid: object.uuid.hyphenated(), owner: origin.unwrap_or_default() });

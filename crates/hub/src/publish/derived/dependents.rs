@@ -14,8 +14,8 @@ use cresset_provenance::{Prefetch, Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use crate::catalog::lineage::{self, LineageSource};
-use crate::catalog::ownership::own_versions;
-use crate::log::erasures::version_at;
+use crate::catalog::ownership::load_own_versions;
+use crate::log::erasures::find_version_at_leaf;
 use crate::publish::Publisher;
 
 /// Key prefix for a [`DiscoveredDependent`] under the UUID of each of its inputs.
@@ -102,7 +102,7 @@ pub(crate) fn find_direct_dependents(service: &Publisher, input: &ObjectUuid) ->
 fn find_declared_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
     let mut dependents = Vec::new();
     for declared in lineage::load_dependents(&service.store, input)? {
-        let versions = own_versions(&service.catalog, &declared.uuid)?;
+        let versions = load_own_versions(&service.catalog, &declared.uuid)?;
         if let Some(record) = versions.into_iter().find(|record| record.object.version == declared.version) {
             dependents.push(Dependent { record, source: declared.source, is_declared: true });
         }
@@ -176,7 +176,7 @@ fn assume_annotated_version(
     subject: &ObjectUuid,
     parents: &[Parent],
 ) -> Result<Option<LineageSource>, StoreError> {
-    let versions = service.catalog.versions(subject)?;
+    let versions = service.catalog.load_version_history(subject)?;
     let Some(served) = versions.iter().rfind(|version| version.stored <= annotation.stored) else { return Ok(None) };
 
     // A note can overtake the version that it names, and must then not be tied to the one before.
@@ -213,7 +213,7 @@ fn resolve_parent(store: &Store, log: LogId, leaf: NodeHash, origin: HubId) -> R
     };
 
     let version = match index {
-        Some(index) => version_at(store, &log, index)?,
+        Some(index) => find_version_at_leaf(store, &log, index)?,
         None => None,
     };
     let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
@@ -221,11 +221,11 @@ fn resolve_parent(store: &Store, log: LogId, leaf: NodeHash, origin: HubId) -> R
 }
 
 /// Whether no derived object is known.
-pub(crate) fn is_empty(store: &Store) -> Result<bool, StoreError> {
-    Ok(lineage::is_empty(store)? && store.cursors.cursors_from(DISCOVERED, "", 1)?.is_empty())
+pub(crate) fn has_no_derived_objects(store: &Store) -> Result<bool, StoreError> {
+    Ok(lineage::has_no_derived_objects(store)? && store.cursors.cursors_from(DISCOVERED, "", 1)?.is_empty())
 }
 
 /// Prefetches the discovered dependents of these inputs.
-pub(crate) fn prefetch(store: &Store, inputs: impl Iterator<Item = ObjectUuid>) -> Prefetch {
+pub(crate) fn prefetch_discovered_dependents(store: &Store, inputs: impl Iterator<Item = ObjectUuid>) -> Prefetch {
     store.prefetch_cursors(inputs.map(|input| format!("{DISCOVERED}{input}/")))
 }

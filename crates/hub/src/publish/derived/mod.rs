@@ -22,7 +22,7 @@ use crate::catalog::{Catalog, superseded};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 
 pub use marking::may_quote;
-pub(crate) use marking::{container_class, find_missing_restriction};
+pub(crate) use marking::{load_container_class, find_missing_restriction};
 pub(super) use parents::{encode_share_with_parents, select_parents_per_view};
 pub(crate) use raised::{ALL_VERSIONS, RaisedParts};
 
@@ -85,7 +85,7 @@ impl ValidatedSources {
         record: &ObjectRecord,
     ) -> Result<(), PublishError> {
         if record.standing != ObjectStatus::Withdrawn
-            && let Some(class) = container_class(&service.catalog, record)?
+            && let Some(class) = load_container_class(&service.catalog, record)?
         {
             self.floors.entry(class).or_insert(input);
         }
@@ -137,7 +137,7 @@ pub(super) fn attach_inputs(
 ) -> Result<(), PublishError> {
     match named {
         Some(inputs) => attach_named_inputs(service, plans, inputs),
-        None if lineage::is_empty(&service.store)? => Ok(()),
+        None if lineage::has_no_derived_objects(&service.store)? => Ok(()),
         None => attach_inherited_inputs(service, plans),
     }
 }
@@ -158,7 +158,7 @@ fn attach_named_inputs(
     // Resolve each input to a stored version, and collect the markings that must be inherited.
     let mut validated = ValidatedSources::default();
     for input in &inputs.0 {
-        let versions = service.catalog.versions(&input.uuid)?;
+        let versions = service.catalog.load_version_history(&input.uuid)?;
         let source = resolve_input(service, input, &versions)?;
         validated.add_source(service, source, &versions)?;
     }
@@ -216,7 +216,7 @@ fn validate_inherited_inputs(service: &Publisher, planned: &PlannedPublish) -> R
     };
     let mut checked = ValidatedSources::default();
     for source in sources {
-        checked.add_source(service, source, &service.catalog.versions(&source.uuid)?)?;
+        checked.add_source(service, source, &service.catalog.load_version_history(&source.uuid)?)?;
     }
     checked.check_derived_object(planned, service.log.now())?;
     Ok(Derivation::From(Arc::new(checked.sources)))

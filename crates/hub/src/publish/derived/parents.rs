@@ -78,7 +78,7 @@ fn find_delivered_leaves(service: &Publisher, source: &LineageSource) -> Result<
         match record.standing {
             _ if LineageSource::from_record(&record) != *source => {}
             ObjectStatus::Own => {
-                for view in service.catalog.views_of_copy(&record)? {
+                for view in service.catalog.load_views_of_copy(&record)? {
                     let leaf = ParentRef { log: view.leaf.log, leaf: view.leaf.leaf };
                     leaves.push(DeliveredLeaf { leaf, hubs: view.hubs });
                 }

@@ -87,7 +87,7 @@ impl RaisedParts {
         // Such a marking counts only if it is stricter than the last readable version before it.
         for (version, class) in list_unreadable_versions(catalog, source, base, copies)? {
             let before = copies.iter().rfind(|copy| copy.object.version < version).unwrap_or(base);
-            if strictest_class(before).is_none_or(|known| !may_quote(&known, &class, now)) {
+            if decode_strictest_class(before).is_none_or(|known| !may_quote(&known, &class, now)) {
                 self.assumed.insert(class);
             }
         }
@@ -244,7 +244,7 @@ fn list_unreadable_versions(
     if let CurrentVersion::Withdrawn(current) = catalog.current_version(&source.uuid)?
         && current.is_content_lost()
     {
-        unread.extend(strictest_class(&current).map(|class| (current.object.version, class)));
+        unread.extend(decode_strictest_class(&current).map(|class| (current.object.version, class)));
     }
     Ok(unread)
 }
@@ -263,11 +263,11 @@ fn select_base_copy(copies: &[ObjectRecord]) -> Option<&ObjectRecord> {
     copies.iter().min_by_key(|copy| (copy.object.version, std::cmp::Reverse(copy.units)))
 }
 
-fn strictest_class(copy: &ObjectRecord) -> Option<MarkingClass> {
+fn decode_strictest_class(copy: &ObjectRecord) -> Option<MarkingClass> {
     codec::decode::<Marking>(&copy.marking, SHARE_BYTES_MAX).ok().as_ref().map(MarkingClass::from)
 }
 
 /// Empty if the copy is unreadable.
 fn load_classes(catalog: &Catalog, copy: &ObjectRecord) -> Result<BTreeSet<MarkingClass>, StoreError> {
-    Ok(catalog.summary(copy)?.into_iter().flat_map(|summary| summary.classes).collect())
+    Ok(catalog.load_summary(copy)?.into_iter().flat_map(|summary| summary.classes).collect())
 }

@@ -78,11 +78,11 @@ impl<'a> ValueEraser<'a> {
         if !matcher.is_in_unit(unit) {
             return UnitEdit::Keep;
         }
-        self.edit_fields(unit, is_removable)
+        self.plan_field_edits(unit, is_removable)
     }
 
     /// Replaces the value in each field that has it. Where that will not do, the unit goes, or else only the field.
-    fn edit_fields(&self, unit: &Unit, is_removable: bool) -> UnitEdit {
+    fn plan_field_edits(&self, unit: &Unit, is_removable: bool) -> UnitEdit {
         let mut fields = Vec::new();
         // Skip generalised copies of values; they are recomputed from the edited fields.
         for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {

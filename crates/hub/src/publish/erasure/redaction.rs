@@ -20,7 +20,7 @@ pub(crate) struct RedactedView {
 }
 
 /// Whether a view has one of the values. Internal formats do not count: their pseudorandom bytes would match a short value by chance.
-pub(crate) fn has_value(formats: &Formats, view: &VerifiedView, matcher: &SubjectValueMatcher) -> bool {
+pub(crate) fn contains_matching_value(formats: &Formats, view: &VerifiedView, matcher: &SubjectValueMatcher) -> bool {
     !matcher.is_empty()
         && formats.category(&view.share().media_type) != FormatCategory::Internal
         && view.units().iter().any(|unit| matcher.is_in_unit(&unit))
@@ -49,7 +49,7 @@ impl RedactedView {
     }
 
     /// The object to store in place of the received copy with this record.
-    pub(crate) fn to_object(&self, catalog: &Catalog, record: &ObjectRecord) -> Result<NewObject, StoreError> {
+    pub(crate) fn write_replacement_object(&self, catalog: &Catalog, record: &ObjectRecord) -> Result<NewObject, StoreError> {
         let Self { payload, view } = self;
         let mut stored = catalog.store.objects.view_writer(&record.object)?;
         let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);

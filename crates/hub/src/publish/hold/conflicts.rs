@@ -18,7 +18,7 @@ impl StillHeld {
     /// A damaged hold does not stop the new publish.
     pub(in crate::publish) fn find(service: &Publisher, plans: &[PlannedPublish]) -> Self {
         let mut found = Self::default();
-        if let Err(error) = found.search_holds(service, plans) {
+        if let Err(error) = found.collect_conflicting_holds(service, plans) {
             tracing::warn!(%error, "cannot compare a publish with those on hold");
         }
         found
@@ -35,7 +35,7 @@ impl StillHeld {
         }
     }
 
-    fn search_holds(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<(), HoldError> {
+    fn collect_conflicting_holds(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<(), HoldError> {
         let tables = BTreeMap::from_iter(
             plans.iter().map(|planned| ((planned.plan.object, planned.plan.version), &planned.plan.audit)),
         );

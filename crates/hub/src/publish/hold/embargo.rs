@@ -34,7 +34,7 @@ pub struct EmbargoSchedule {
 }
 
 /// If a plan releases nothing and its object awaits an embargo, marks the object to be stored locally and updates the reason.
-pub(in crate::publish) fn store_if_embargoed(service: &Publisher, planned: &mut PlannedPublish) {
+pub(in crate::publish) fn mark_for_storage_if_embargoed(service: &Publisher, planned: &mut PlannedPublish) {
     let object = &planned.parsed.object;
     let Some(end) = object.marking.not_before else { return };
     if end <= service.log.now() || !service.find_format(Some(&object.media_type)).waits_for_embargo() {
@@ -54,7 +54,7 @@ pub(in crate::publish) fn store_if_embargoed(service: &Publisher, planned: &mut 
 pub async fn run_embargo_releases(service: Arc<Publisher>) {
     let mut embargoes = EmbargoSchedule::default();
     loop {
-        if let Err(error) = cresset_tasks::block_in_place(|| embargoes.release_due(&service)) {
+        if let Err(error) = cresset_tasks::block_in_place(|| embargoes.scan_and_release_due(&service)) {
             tracing::error!(%error, "objects under embargo cannot be read");
         }
         tokio::time::sleep(PERIOD).await;
@@ -63,9 +63,9 @@ pub async fn run_embargo_releases(service: Arc<Publisher>) {
 
 impl EmbargoSchedule {
     /// Notes what was stored since the last pass, and releases what is due.
-    pub fn release_due(&mut self, service: &Publisher) -> Result<(), StoreError> {
+    pub fn scan_and_release_due(&mut self, service: &Publisher) -> Result<(), StoreError> {
         let now = service.log.now();
-        self.scan_new_objects(service, now)?;
+        self.schedule_newly_embargoed_objects(service, now)?;
 
         let due: Vec<_> = self.ends.iter().filter(|(_, end)| **end <= now).map(|(uuid, _)| *uuid).collect();
         for uuid in &due {
@@ -82,7 +82,7 @@ impl EmbargoSchedule {
     }
 
     /// Finds newly stored objects under embargo. Skips the scan if the change feed has not advanced.
-    fn scan_new_objects(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
+    fn schedule_newly_embargoed_objects(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
         let head = Some(service.catalog.feed_head()?);
         if head == self.head {
             return Ok(());
@@ -114,7 +114,7 @@ struct EmbargoedVersion {
 }
 
 fn load_embargoed_version(service: &Publisher, record: &ObjectRecord) -> Result<Option<EmbargoedVersion>, StoreError> {
-    let summary = service.catalog.summary(record)?;
+    let summary = service.catalog.load_summary(record)?;
     let Some(end) = summary.and_then(|summary| summary.classes.get(summary.container)?.not_before) else {
         return Ok(None);
     };

@@ -147,7 +147,7 @@ pub fn cancel(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, H
 }
 
 /// Cancels held publishes of withdrawn objects. One that also has other objects is marked as failed, so the operator notices.
-pub(crate) fn cancel_withdrawn(
+pub(crate) fn cancel_or_refuse_matching_holds(
     service: &Publisher,
     is_withdrawn: impl Fn(&(ObjectUuid, ObjectVersion)) -> bool,
 ) -> Result<(), HoldError> {
@@ -269,7 +269,7 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
 
     // The roster, the policy or the suppression list may have changed during the window.
     let (mut plans, parameters) = replan_after_hold(service, native, &approved).map_err(classify_error)?;
-    suppressed::screen_and_withdraw_outdated(service, &mut plans, held.publisher).map_err(classify_error)?;
+    suppressed::screen_and_schedule_withdrawals(service, &mut plans, held.publisher).map_err(classify_error)?;
 
     // Update review cases only at release, because a cancelled publish must not open or close any.
     let resolved_cases =

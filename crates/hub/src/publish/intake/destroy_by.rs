@@ -14,10 +14,10 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use crate::catalog::ownership::{load_release_table, own_versions};
+use crate::catalog::ownership::{load_release_table, load_own_versions};
 use crate::config::RetentionPeriod;
 use crate::error::ServiceError;
-use crate::order::{PublishParameters, destroy_by_of};
+use crate::order::{PublishParameters, find_destruction_deadline};
 use crate::publish::{PublishError, Publisher};
 
 /// The seconds of a retention class: one that the configuration names, or a period such as `90d`.
@@ -36,7 +36,7 @@ pub(in crate::publish) fn resolve_retention_class(
 }
 
 /// Reads `--destroy-by`: an RFC 3339 time, or a date, which means its start in UTC.
-pub(in crate::publish) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, ServiceError> {
+pub(in crate::publish) fn parse_future_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, ServiceError> {
     let start_of_day = || Some(Date::strptime("%Y-%m-%d", text).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
     let time = text.parse::<Timestamp>().ok().or_else(start_of_day).ok_or_else(|| {
         ServiceError::usage_error("invalid destroy-by time")
@@ -67,18 +67,18 @@ pub(in crate::publish) fn is_kept_beyond(
 
     // The record has the earliest time of any unit, so it only stands in for a lost table.
     let published =
-        load_release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| destroy_by_of(&table));
+        load_release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| find_destruction_deadline(&table));
     Ok(published.is_none_or(|published| time < published))
 }
 
 /// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
-pub(in crate::publish) fn apply_to_object(
+pub(in crate::publish) fn apply_earliest_destroy_by(
     service: &Publisher,
     object: &mut CtiObject,
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let period = retention_seconds_from_tags(service, object)?.into_iter().chain(parameters.retain_s).min();
-    let by_class = period.map(|seconds| end_of_period(service, object, seconds)).transpose()?;
+    let period = resolve_shortest_tagged_retention(service, object)?.into_iter().chain(parameters.retain_s).min();
+    let by_class = period.map(|seconds| compute_retention_end(service, object, seconds)).transpose()?;
     let planned = parameters.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
     let destroy_by = [by_class, planned, parameters.destroy_by].into_iter().flatten().min();
 
@@ -91,7 +91,7 @@ pub(in crate::publish) fn apply_to_object(
     Ok(())
 }
 
-fn retention_seconds_from_tags(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
+fn resolve_shortest_tagged_retention(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
     let classes = |role| -> Vec<String> {
         let tags = labels(service.catalog.formats.schema(&object.media_type), &object.units, role);
         tags.iter().filter_map(|tag| parse_retention_tag(tag)).map(str::to_owned).collect()
@@ -116,15 +116,15 @@ fn parse_retention_tag(tag: &str) -> Option<&str> {
 }
 
 /// A version has one marking, so publishing it again does not restart the period. A period that ends sooner gives an earlier time.
-fn end_of_period(service: &Publisher, object: &CtiObject, seconds: u64) -> Result<UnixSeconds, PublishError> {
+fn compute_retention_end(service: &Publisher, object: &CtiObject, seconds: u64) -> Result<UnixSeconds, PublishError> {
     let now = service.log.now();
-    let versions = own_versions(&service.catalog, &object.uuid)?;
+    let versions = load_own_versions(&service.catalog, &object.uuid)?;
     let Some(record) = versions.iter().find(|record| record.object.version == object.version) else {
         return Ok(UnixSeconds(now.0.saturating_add(seconds)));
     };
 
     // A clock that was set back must not make the same period look shorter.
     let end = UnixSeconds(now.max(record.stored).0.saturating_add(seconds));
-    let published = load_release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table));
+    let published = load_release_table(&service.catalog, record)?.and_then(|table| find_destruction_deadline(&table));
     Ok(published.map_or(end, |published| published.min(end)))
 }

@@ -21,7 +21,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::numbering::{assigned_version_key, load_assigned_version};
 use super::{destroy_by, related};
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{VERSION_STEP, has_purpose};
 use crate::order::{EventAmendment, EventAmendments, is_matchable};
 use crate::publish::{PublishError, Publisher};
@@ -96,7 +96,7 @@ pub(in crate::publish) fn screen_and_identify_edition(
     document: &[u8],
     owner: Option<ObjectUuid>,
 ) -> Result<ScreenedEdition, PublishError> {
-    let secret = load_uuid_secret(service)?;
+    let secret = load_or_create_uuid_secret(service)?;
     let erased_values = service.suppressions.suppressed_values();
     let screener = service.suppressions.start_screening()?.map(RefCell::new);
 
@@ -158,7 +158,7 @@ fn normalise_and_amend(
     options: IntakeOptions,
     user: Option<u32>,
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
-    let secret = load_uuid_secret(service)?;
+    let secret = load_or_create_uuid_secret(service)?;
     let mut normalised = normalise_with_secret(service, format, bytes, &secret)?;
     if related::applies_to_format(format) {
         normalised.document = related::reassign_reused_uuids(service, normalised.document, &secret)?;
@@ -171,7 +171,7 @@ fn normalise_and_amend(
     let mut edits = Vec::new();
     let mut amendments = EventAmendments::new();
     for event in format.summarise(&normalised.document)? {
-        edits.push(amend_event(service, &event, options, user, &secret, &mut amendments)?);
+        edits.push(plan_and_record_event_amendment(service, &event, options, user, &secret, &mut amendments)?);
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
@@ -179,7 +179,7 @@ fn normalise_and_amend(
 /// Applies the publisher's options to one event of a file, such as a TLP label or MISP distribution given on the
 /// command line. Returns the label, distribution and version to write into the event, and records in `amendments`
 /// what was overridden.
-fn amend_event(
+fn plan_and_record_event_amendment(
     service: &Publisher,
     event: &IntakeSummary,
     options: IntakeOptions,
@@ -208,7 +208,7 @@ fn amend_event(
     // The audit record says who overrode what, and which version the file stated.
     let stated_version = stated.filter(|stated| *stated != version);
     let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
-    let warning = warn_of_unapplied_label(event, options);
+    let warning = build_unapplied_label_warning(event, options);
     amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
 
     Ok(Amendment { label, distribution: level, timestamp: Some(version.0) })
@@ -216,7 +216,7 @@ fn amend_event(
 
 /// [`prepare_document`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
 pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
-    let secret = load_uuid_secret(service)?;
+    let secret = load_or_create_uuid_secret(service)?;
     cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
         assign_version_by_content(service, &uuid, &secret, digest, &Overrides::default(), IntakeOptions::default())
             .map(|version| version.0)
@@ -225,7 +225,7 @@ pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &
 
 /// [`prepare_document`] for a connector, which sets versions itself.
 pub fn normalise(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-    Ok(normalise_with_secret(service, format, bytes, &load_uuid_secret(service)?)?.document)
+    Ok(normalise_with_secret(service, format, bytes, &load_or_create_uuid_secret(service)?)?.document)
 }
 
 fn normalise_with_secret(
@@ -237,7 +237,7 @@ fn normalise_with_secret(
     Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &IntakeContext { secret, groups: &service.group_ids() })?)
 }
 
-fn warn_of_unapplied_label(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
+fn build_unapplied_label_warning(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
     let asked = options.label.filter(|label| !event.takes_label(*label))?;
     match event.label {
         StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {
@@ -254,7 +254,7 @@ fn choose_version_for_overrides(
     stated: ObjectVersion,
     requested: &Overrides,
 ) -> Result<ObjectVersion, PublishError> {
-    let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
+    let Some(newest) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
     let record = service.store.logs.audit_part(&newest.object.log, newest.object.index)?;
     let before = record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default();
     let newest = newest.object.version;
@@ -288,7 +288,7 @@ fn assign_version_by_content(
     // operator has since allowed needs a new one.
     if let Some((version, assigned_digest)) = &last_assigned
         && newest.allows_reuse_of(*version)
-        && !service.suppressions.is_allowed(uuid, ObjectVersion(*version))
+        && !service.suppressions.is_republication_allowed(uuid, ObjectVersion(*version))
         && *assigned_digest == digest
     {
         return Ok(ObjectVersion(*version));
@@ -314,8 +314,8 @@ struct NewestVersion {
 
 impl NewestVersion {
     fn load(service: &Publisher, uuid: &ObjectUuid, options: IntakeOptions) -> Result<Self, StoreError> {
-        let Some(record) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Self::default()) };
-        let is_unmarked = lacks_marking(service, &record, options)?;
+        let Some(record) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(Self::default()) };
+        let is_unmarked = lacks_requested_marking(service, &record, options)?;
         let is_due = needs_renewal(service, &record)?;
         Ok(Self { number: Some(record.object.version.0), is_outdated: is_unmarked || is_due })
     }
@@ -327,7 +327,7 @@ impl NewestVersion {
 }
 
 /// Whether the options ask for a marking that a stored version does not have.
-fn lacks_marking(service: &Publisher, record: &ObjectRecord, options: IntakeOptions) -> Result<bool, StoreError> {
+fn lacks_requested_marking(service: &Publisher, record: &ObjectRecord, options: IntakeOptions) -> Result<bool, StoreError> {
     if options.matchable && !has_purpose(record, MATCHABLE_PURPOSE) {
         return Ok(true);
     }
@@ -349,7 +349,7 @@ pub(in crate::publish) fn feed_key(feed: &ObjectUuid) -> String {
 }
 
 /// The secret that UUIDs are derived with. Releases up to 0.4.0 stored a random one, which stays in use.
-fn load_uuid_secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
+fn load_or_create_uuid_secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
     if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }

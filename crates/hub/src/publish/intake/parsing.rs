@@ -25,7 +25,7 @@ pub(in crate::publish) fn parse_and_mark(
 
     // Mark the objects in parallel, with the answers that reviewers gave about them earlier.
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let with_answers = RememberedAnswers::load_for_objects(&service.store, objects)?;
+    let with_answers = RememberedAnswers::load_and_assign_versions(&service.store, objects)?;
     let results = parallel::PUBLISH.map(with_answers, |(mut parsed, answers)| -> Result<_, PublishError> {
         marking::apply_labels(engine, format, &answers, &mut parsed)?;
         marking::apply_detectors(service, format, &answers, &mut parsed)?;
@@ -43,16 +43,16 @@ pub(in crate::publish) fn parse_and_mark(
 }
 
 /// Parses a single-object document and gives it the markings that it would get if published now.
-pub fn read_single_object(
+pub fn parse_and_mark_single_object(
     service: &Publisher,
     format: &(dyn Format + Sync),
     native: &[u8],
 ) -> Result<CtiObject, PublishError> {
-    Ok(read_with_warnings(service, format, native)?.object)
+    Ok(parse_single_object_with_warnings(service, format, native)?.object)
 }
 
-/// Like [`read_single_object`], and also returns the warnings.
-pub fn read_with_warnings(
+/// Like [`parse_and_mark_single_object`], and also returns the warnings.
+pub fn parse_single_object_with_warnings(
     service: &Publisher,
     format: &(dyn Format + Sync),
     native: &[u8],

@@ -5,9 +5,9 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::normalise;
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::stored_view;
-use crate::publish::{PublishError, Publisher, read_single_object};
+use crate::publish::{PublishError, Publisher, parse_and_mark_single_object};
 
 /// Maximum units for rebuilding a stored copy for comparison, which takes many times its size in memory.
 const REBUILT_UNITS_MAX: usize = 20_000;
@@ -18,7 +18,7 @@ pub(in crate::publish) fn adopt_stored_digest(
     service: &Publisher,
     object: &mut CtiObject,
 ) -> Result<bool, PublishError> {
-    let stored = own_versions(&service.catalog, &object.uuid)?
+    let stored = load_own_versions(&service.catalog, &object.uuid)?
         .into_iter()
         .rfind(|record| record.object.version == object.version);
     // A copy that cannot be read is reported when its seed is needed.
@@ -42,7 +42,7 @@ fn normalise_stored(service: &Publisher, view: &VerifiedView, media_type: &str) 
     }
     let format = service.catalog.formats.get(media_type).ok()?;
     let document = normalise::normalise(service, format, format.rebuild(view).ok()?).ok()?;
-    Some(read_single_object(service, format, &document).ok()?.units)
+    Some(parse_and_mark_single_object(service, format, &document).ok()?.units)
 }
 
 fn are_equal(one: &Units, other: &Units) -> bool {

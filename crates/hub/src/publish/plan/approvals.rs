@@ -43,20 +43,20 @@ pub const fn plan_expiry(plan: &PlanFile) -> UnixSeconds {
 }
 
 /// Decodes a stored approval; `None` if it is damaged.
-pub fn read_approval(row: &[u8]) -> Option<PlanApproval> {
+pub fn decode_approval(row: &[u8]) -> Option<PlanApproval> {
     codec::decode(row, APPROVAL_BYTES_MAX).ok()
 }
 
 impl Publisher {
     /// Reads a plan for execution, with its approvers.
     pub fn load_approved_plan(&self, user: Option<u32>, file: &[u8]) -> Result<ApprovedPlan, ServiceError> {
-        let file = self.read_plan(file)?;
+        let file = self.decode_and_validate_plan(file)?;
         let approvers = collect_approvers(&self.load_approvals(&file.digest())?);
         Ok(ApprovedPlan { file, publisher: user, approvers })
     }
 
     /// Decodes a plan file, if this hub made it and it has not expired.
-    pub fn read_plan(&self, file: &[u8]) -> Result<PlanFile, ServiceError> {
+    pub fn decode_and_validate_plan(&self, file: &[u8]) -> Result<PlanFile, ServiceError> {
         let plan = PlanFile::from_bytes(file).map_err(ServiceError::integrity_error)?;
         if plan.hub != self.me {
             return Err(ServiceError::usage_error("that plan was made by another hub"));
@@ -85,7 +85,7 @@ impl Publisher {
             .policies
             .approvals(plan)?
             .iter()
-            .filter_map(|row| read_approval(row))
+            .filter_map(|row| decode_approval(row))
             .filter(is_allowed)
             .collect())
     }

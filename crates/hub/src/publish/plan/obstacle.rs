@@ -32,7 +32,7 @@ pub(in crate::publish) fn explain_unreleased(
 ) -> ReleaseObstacle {
     let stated = find_stated_tlp(planned, event);
     let obstacle =
-        find_general_obstacle(planned).unwrap_or_else(|| explain_handling(planned, event, parameters, stated));
+        find_general_obstacle(planned).unwrap_or_else(|| explain_obstacle_with_remedies(planned, event, parameters, stated));
     ReleaseObstacle { stated, ..obstacle }
 }
 
@@ -139,7 +139,7 @@ impl Remedies {
 /// Explains to a publisher why no hub would get their event, and suggests a command that would share it. For
 /// example, a TLP:AMBER event needs `--to HUB`. It looks at the label, the MISP distribution and the recipients in
 /// turn. `stated` is the TLP in the event's own tags.
-fn explain_handling(
+fn explain_obstacle_with_remedies(
     planned: &PlannedPublish,
     event: &IntakeSummary,
     parameters: &PublishParameters,

@@ -57,7 +57,7 @@ pub(in crate::publish) fn plan_objects(
     add_quality_findings(service, parameters, &mut plans);
 
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        explain_unreleased_plans(format, native, &mut plans, parameters)?;
+        explain_and_flag_unreleased_plans(format, native, &mut plans, parameters)?;
     }
     Ok(plans)
 }
@@ -65,7 +65,7 @@ pub(in crate::publish) fn plan_objects(
 /// Runs the quality checks on all plans in parallel, and records the findings in each.
 fn add_quality_findings(service: &Publisher, parameters: &PublishParameters, plans: &mut [PlannedPublish]) {
     let schema = service.find_format(parameters.media_type.as_deref()).schema();
-    let benign_values = service.benign.current_guard();
+    let benign_values = service.benign.get_or_rebuild_guard();
     parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
         planned.quality = service.checks.check_object(&benign_values, schema, &planned.parsed.object, &planned.plan);
     });
@@ -78,7 +78,7 @@ fn apply_marking_options(
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
     for parsed in objects.iter_mut() {
-        destroy_by::apply_to_object(service, &mut parsed.object, parameters)?;
+        destroy_by::apply_earliest_destroy_by(service, &mut parsed.object, parameters)?;
     }
     for parsed in objects.iter_mut().filter(|parsed| matchable::is_requested(&parsed.object, parameters)) {
         matchable::add_purpose(&mut parsed.object)?;
@@ -87,7 +87,7 @@ fn apply_marking_options(
 }
 
 /// Records in each plan without recipients why it has none, and whether its object is stored all the same.
-fn explain_unreleased_plans(
+fn explain_and_flag_unreleased_plans(
     format: &dyn Format,
     native: &[u8],
     plans: &mut [PlannedPublish],

@@ -10,7 +10,7 @@ use cresset_protocol::ids::HubId;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
+use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
 use crate::publish::intake::destroy_by;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
@@ -31,7 +31,7 @@ pub(in crate::publish) fn check_destroy_by(service: &Publisher, planned: &Planne
 }
 
 /// The hubs that were given more of the current version than this plan gives them.
-pub(in crate::publish) fn find_remaining_holders(
+pub(in crate::publish) fn find_holders_exceeding_plan(
     service: &Publisher,
     planned: &PlannedPublish,
 ) -> Result<BTreeSet<HubId>, StoreError> {
@@ -76,5 +76,5 @@ fn load_stored_versions(service: &Publisher, planned: &PlannedPublish) -> Result
     if planned.foreign.is_some() || planned.history.is_some() {
         return Ok(Vec::new());
     }
-    own_versions(&service.catalog, &planned.plan.object)
+    load_own_versions(&service.catalog, &planned.plan.object)
 }

@@ -93,7 +93,7 @@ fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanErr
     parameters.amendments = file
         .objects
         .iter()
-        .flat_map(|object| PublishParameters::amendments_of(&object.table, object.overrides))
+        .flat_map(|object| PublishParameters::extract_amendments(&object.table, object.overrides))
         .collect();
     parameters.media_type.clone_from(&file.media_type);
     parameters.derived_from = DerivationInputs::from_plan(file).map(Box::new);

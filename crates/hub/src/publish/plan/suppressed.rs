@@ -69,7 +69,7 @@ pub(in crate::publish) fn flag_suppressed_unless_exempt(
 }
 
 /// [`flag_suppressed_plans`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
-pub(in crate::publish) fn screen_and_withdraw_outdated(
+pub(in crate::publish) fn screen_and_schedule_withdrawals(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,

@@ -9,7 +9,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::release::LoggedRelease;
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::publish::Publisher;
 
 /// Orders the copies of a version by how much they show.
@@ -36,7 +36,7 @@ pub(super) fn restore_local_copy(service: &Publisher, release: &LoggedRelease) -
     {
         return duplicate_copy(service, source, &release.object);
     }
-    record_loss(service, release)
+    store_lost_version_placeholder(service, release)
 }
 
 /// Keeps at `target` the fullest of the copy there and the recovered views of a release, and removes the others.
@@ -61,10 +61,10 @@ pub(super) fn keep_fullest_copy(
             service.catalog.reindex(&ObjectRecord { object: *target, header: None, ..best.clone() })?;
         }
     }
-    remove_views(service, release)
+    remove_recovered_views(service, release)
 }
 
-pub(super) fn remove_views(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+pub(super) fn remove_recovered_views(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     for view in find_recovered_views(service, release)? {
         service.store.remove_redundant_copy(&view.object)?;
     }
@@ -115,11 +115,11 @@ fn duplicate_copy(service: &Publisher, source: &ObjectRecord, target: &ObjectRef
 
 /// Stores a placeholder for a version that our log says we published, but whose content has not come back after a
 /// restore from backup. Other hubs may still have it, and with this record it can still be withdrawn.
-fn record_loss(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+fn store_lost_version_placeholder(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     // Take its format from the logged metadata of what was sent, or else from another version.
     let format = match release.shares.first() {
         Some(share) => share.media_type.clone(),
-        None => match own_versions(&service.catalog, &release.object.uuid)?.pop() {
+        None => match load_own_versions(&service.catalog, &release.object.uuid)?.pop() {
             Some(other) => other.format,
             // No hub has anything of this object, so there is nothing to hide or to withdraw.
             None => return Ok(()),
@@ -136,7 +136,7 @@ fn record_loss(service: &Publisher, release: &LoggedRelease) -> Result<(), Store
         header: None,
         format,
         title: String::new(),
-        marking: codec::encode(&strictest_marking(service, release)?),
+        marking: codec::encode(&recover_strictest_marking(service, release)?),
         units: 0,
         data_key: None,
         observables: Vec::new(),
@@ -145,7 +145,7 @@ fn record_loss(service: &Publisher, release: &LoggedRelease) -> Result<(), Store
 }
 
 /// The audit part of each view has the marking. Without a view, the decision table gives at least its TLP.
-fn strictest_marking(service: &Publisher, release: &LoggedRelease) -> Result<Marking, StoreError> {
+fn recover_strictest_marking(service: &Publisher, release: &LoggedRelease) -> Result<Marking, StoreError> {
     for view in &release.views {
         if let Some(part) = service.store.logs.audit_part(&view.leaf.log, view.leaf.index)?
             && let Ok(audit) = PublishAudit::decode(&part.audit)

@@ -93,7 +93,7 @@ impl PublishLeaf {
                 Some(release) => rebuild_release(service, &release),
                 None => Ok(()),
             },
-            Self::View(object) => rows::restore_without_release(service, object),
+            Self::View(object) => rows::restore_rows_from_view(service, object),
         }
     }
 }
@@ -104,12 +104,12 @@ fn rebuild_release(service: &Publisher, release: &LoggedRelease) -> Result<(), S
     }
     if release.is_notice(service)? {
         rows::restore_notice_keys(service, release)?;
-        return copy::remove_views(service, release);
+        return copy::remove_recovered_views(service, release);
     }
 
     pending::mark_begun(&service.store, &release.object)?;
     copy::restore_local_copy(service, release)?;
-    rows::restore_for_release(service, release)?;
+    rows::restore_release_rows(service, release)?;
     pending::mark_finished(&service.store, &release.object)
 }
 

@@ -29,7 +29,7 @@ impl LoggedRelease {
         let Some(part) = logs.audit_part(&object.log, object.index)? else { return Ok(None) };
         let Ok(table) = ReleaseAudit::from_bytes(&part.audit) else { return Ok(None) };
 
-        let mut views = service.catalog.views_of_release(object)?;
+        let mut views = service.catalog.load_views_of_release(object)?;
         views.retain(|view| view.envelope.is_some());
 
         let mut shares = Vec::new();

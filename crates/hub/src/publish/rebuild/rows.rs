@@ -10,7 +10,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use super::pending;
 use super::release::LoggedRelease;
 use crate::catalog::lineage;
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::publish::Publisher;
 use crate::publish::commit::leaves::derive_publish_key;
 use crate::publish::commit::{input_leaves, logged_owner};
@@ -19,22 +19,22 @@ use crate::publish::intake::numbering::{assigned_version_key, load_assigned_vers
 use crate::publish::supersede::notices::notice_key;
 use crate::publish::versions::stored::rebuild_stored_object;
 
-pub(super) fn restore_for_release(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+pub(super) fn restore_release_rows(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
     if release.is_import() {
         return Ok(());
     }
 
-    logged_owner::restore_from_table(service, &release.object, &release.audit)?;
+    logged_owner::restore_owner_from_table(service, &release.object, &release.audit)?;
 
-    let inputs = input_leaves::read_from_table(&release.audit).or_else(|| collect_parents(&release.shares));
+    let inputs = input_leaves::read_inputs_from_table(&release.audit).or_else(|| collect_parents(&release.shares));
     restore_inputs(service, &copy.object, inputs)?;
-    restore_numbering(service, &copy)?;
+    restore_numbering_and_feed_row(service, &copy)?;
     restore_publish_keys(service, release)
 }
 
 /// Restores what follows from a recovered view alone.
-pub(super) fn restore_without_release(service: &Publisher, view: &ObjectRef) -> Result<(), StoreError> {
+pub(super) fn restore_rows_from_view(service: &Publisher, view: &ObjectRef) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(view)? else { return Ok(()) };
     let Some(opening) = service.store.logs.opening(&view.log, view.index)? else { return Ok(()) };
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(()) };
@@ -45,17 +45,17 @@ pub(super) fn restore_without_release(service: &Publisher, view: &ObjectRef) -> 
     }
 
     restore_inputs(service, view, share.parents)?;
-    restore_numbering(service, &copy)
+    restore_numbering_and_feed_row(service, &copy)
 }
 
 /// The key of a notice names the last version that its recipients were given.
 pub(super) fn restore_notice_keys(service: &Publisher, notice: &LoggedRelease) -> Result<(), StoreError> {
-    let mut earlier = own_versions(&service.catalog, &notice.object.uuid)?;
+    let mut earlier = load_own_versions(&service.catalog, &notice.object.uuid)?;
     earlier.retain(|copy| copy.object.version < notice.object.version);
 
     for view in &notice.views {
         for copy in earlier.iter().rev() {
-            if service.catalog.views_of_copy(copy)?.iter().any(|held| !held.hubs.is_disjoint(&view.hubs)) {
+            if service.catalog.load_views_of_copy(copy)?.iter().any(|held| !held.hubs.is_disjoint(&view.hubs)) {
                 let hubs = Vec::from_iter(view.hubs.iter().copied());
                 let key = notice_key(&copy.object.uuid, copy.object.version, &hubs);
                 service.store.restore_publish_key(&key, &view.leaf.log, view.leaf.index)?;
@@ -84,11 +84,11 @@ fn restore_inputs(service: &Publisher, derived: &ObjectRef, leaves: Option<Vec<P
 }
 
 /// The digest of the source file is in no log, so the same file gets one more version if it states none.
-fn restore_numbering(service: &Publisher, copy: &ObjectRecord) -> Result<(), StoreError> {
+fn restore_numbering_and_feed_row(service: &Publisher, copy: &ObjectRecord) -> Result<(), StoreError> {
     let ObjectRef { uuid, version, .. } = copy.object;
     let cursors = &service.store.cursors;
 
-    let is_edition = service.catalog.is_edition(copy)?;
+    let is_edition = service.catalog.is_feed_edition(copy)?;
     if is_edition && cursors.cursor(&feed_key(&uuid))?.is_none() {
         cursors.set_cursor(&feed_key(&uuid), &[])?;
     }

@@ -133,7 +133,7 @@ impl DocumentPlans {
             }
         };
 
-        suppressed::screen_and_withdraw_outdated(service, &mut plans, request.publisher)?;
+        suppressed::screen_and_schedule_withdrawals(service, &mut plans, request.publisher)?;
         Ok(Self { membership, plans, parameters })
     }
 }
@@ -152,7 +152,7 @@ pub(in crate::publish) fn forecast_affected_objects(
 
     let mut affected = super::forecast::simulate_propagation(service, native, plans)?;
     if !is_confirmed {
-        unconfirmed::flag_withdrawals(&mut affected);
+        unconfirmed::flag_withdrawals_needing_confirmation(&mut affected);
     }
     Ok(affected)
 }
@@ -278,7 +278,7 @@ fn put_on_hold(
 ) -> Result<PublishResponse, ServiceError> {
     // The release checks these again, but only now can the publisher be told of a refusal.
     for planned in &mut plans {
-        check_before_hold(service, planned, parameters)?;
+        attach_preview_and_check_plan(service, planned, parameters)?;
     }
     let objects = plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
 
@@ -305,7 +305,7 @@ fn put_on_hold(
 }
 
 /// Runs the checks that the release of a held object will repeat.
-fn check_before_hold(
+fn attach_preview_and_check_plan(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
@@ -313,7 +313,7 @@ fn check_before_hold(
     publish::attach_supersession_preview(service, planned, parameters)?;
     suppressed::check_content_and_inputs(planned)?;
     repeat::check_destroy_by(service, planned)?;
-    publish::check_second_person(service, planned)?;
+    publish::check_second_person_approval(service, planned)?;
     publish::check_quality(service, planned)?;
     Ok(())
 }
@@ -333,7 +333,7 @@ pub(in crate::publish) fn mark_unreleased_for_storage(
     for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
         let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
         planned.store_unreleased |= on_hold.range(earlier).next().is_some();
-        publish::hold::embargo::store_if_embargoed(service, planned);
+        publish::hold::embargo::mark_for_storage_if_embargoed(service, planned);
     }
     Ok(())
 }
@@ -356,7 +356,7 @@ fn release_now(
     mark_unreleased_for_storage(service, &mut plans)?;
 
     // Only a retry reads the document again, so save memory while its views are encrypted.
-    request.native.compress();
+    request.native.compress_if_large_and_unshared();
     let (objects, refused) = execute_and_describe(service, plans, parameters)?;
 
     resolved_cases.close(&service.review, &refused)?;

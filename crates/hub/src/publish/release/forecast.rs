@@ -92,7 +92,7 @@ fn simulate_changes(
     let mut simulation =
         Simulation { lookup, queue, contents, clock: 0, marked_at: HashMap::new(), changes: BTreeMap::new() };
     while let Some(task) = simulation.queue.pop_front() {
-        if !requested.contains(&task.document) && simulation.is_due(&task) {
+        if !requested.contains(&task.document) && simulation.needs_markings_recomputed(&task) {
             simulation.recompute_document_markings(&task)?;
         }
     }
@@ -116,7 +116,7 @@ impl Simulation<'_> {
     }
 
     /// Whether a document has not been re-marked since it was queued, and may still change.
-    fn is_due(&self, task: &Task) -> bool {
+    fn needs_markings_recomputed(&self, task: &Task) -> bool {
         let is_up_to_date = self.marked_at.get(&task.document) >= Some(&task.queued_at);
         !is_up_to_date && self.count_changes(&task.document) != CHANGES_MAX
     }
@@ -136,11 +136,11 @@ impl Simulation<'_> {
         {
             return Ok(());
         }
-        self.apply_change(task, &mut next, content)
+        self.record_change_and_queue_dependents(task, &mut next, content)
     }
 
     /// Records that a document changes, and queues its dependents, which may change too.
-    fn apply_change(
+    fn record_change_and_queue_dependents(
         &mut self,
         task: &Task,
         next: &mut NextVersion,

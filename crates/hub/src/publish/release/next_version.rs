@@ -130,7 +130,7 @@ fn build_next_parameters(
     uuid: &ObjectUuid,
     (current, next): (ObjectVersion, ObjectVersion),
 ) -> Result<PublishParameters, ServiceError> {
-    let (_, mut parameters) = history::load_current_version(service, uuid)?;
+    let (_, mut parameters) = history::load_current_object_and_parameters(service, uuid)?;
     let before = PublishedVersion::load_newest(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });

@@ -294,7 +294,7 @@ struct AppendPosition {
 }
 
 /// Reads the log writer's response, and fails if the append was not accepted.
-fn check_append_response(service: &Publisher, response: &AppendResponse) -> Result<AppendPosition, ServiceError> {
+fn extract_append_position(service: &Publisher, response: &AppendResponse) -> Result<AppendPosition, ServiceError> {
     let (state, first, tree_size) = match *response {
         AppendResponse::Signed { first, size } => (LeafState::Signed, Some(first), Some(size.0)),
         AppendResponse::Pending { first } => (LeafState::Pending, Some(first), None),
@@ -339,7 +339,7 @@ fn describe_published_object(
     service: &Publisher,
     published: &SubmittedPublish,
 ) -> Result<PublishedObject, ServiceError> {
-    let append = check_append_response(service, &published.answer)?;
+    let append = extract_append_position(service, &published.answer)?;
     let views = describe_views(service, published, &append);
     let release = Some(describe_leaf(service, published, &append, published.release));
     let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };

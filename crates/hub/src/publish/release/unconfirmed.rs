@@ -27,7 +27,7 @@ pub(crate) struct UnconfirmedWithdrawal {
 }
 
 /// Flags the withdrawals of a request that need a confirmation.
-pub(in crate::publish) fn flag_withdrawals(affected: &mut [Vec<AffectedObject>]) {
+pub(in crate::publish) fn flag_withdrawals_needing_confirmation(affected: &mut [Vec<AffectedObject>]) {
     let withdrawn = Vec::from_iter(affected.iter_mut().flatten().filter(|object| !object.withdrawn_from.is_empty()));
     if withdrawn.len() > WITHDRAWALS_MAX {
         // Do not delay a withdrawal if some holder misses the next version, as it would keep serving the earlier one.
@@ -62,7 +62,7 @@ impl UnconfirmedWithdrawal {
         let row = service.store.cursors.cursor(&row_name(uuid))?;
         let Some(row) = row.and_then(|row| minicbor::decode::<Self>(&row).ok()) else { return Ok(None) };
         for (uuid, version) in [(row.uuid, row.version), row.cause] {
-            if service.catalog.versions(&uuid)?.iter().all(|record| record.object.version != version) {
+            if service.catalog.load_version_history(&uuid)?.iter().all(|record| record.object.version != version) {
                 return Ok(None);
             }
         }
@@ -76,7 +76,7 @@ impl UnconfirmedWithdrawal {
 
 impl Publisher {
     /// The objects whose earlier versions are withdrawn once a person confirms it.
-    pub fn unconfirmed_withdrawals(&self) -> Result<Vec<ObjectUuid>, StoreError> {
+    pub fn list_unconfirmed_withdrawals(&self) -> Result<Vec<ObjectUuid>, StoreError> {
         let mut objects = Vec::new();
         for name in self.store.cursors.cursor_names(ROWS)? {
             if let Ok(uuid) = ObjectUuid::parse_hyphenated(&name)

@@ -7,7 +7,7 @@ use cresset_provenance::queues::{Queue, QueueNumber};
 
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
-use crate::order::{PublishParameters, destroy_by_of};
+use crate::order::{PublishParameters, find_destruction_deadline};
 use crate::publish::hold::queue::HeldPublish;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::plan::suppressed;
@@ -18,7 +18,7 @@ use crate::review::LocalReviewCase;
 /// Queues a redacted `document` in place of a held publish, one that is still waiting to go out. It gets the
 /// recipients, options and due time of the original, which are recovered from `held` and from `plan`, the saved
 /// decision on who gets what. This does not remove the original.
-pub(crate) fn replace_held_document(
+pub(crate) fn enqueue_replacement_for_held_document(
     service: &Publisher,
     held: &HeldPublish,
     plan: &PlanFile,
@@ -30,7 +30,7 @@ pub(crate) fn replace_held_document(
     let parameters =
         tables().next().map(|table| PublishParameters::from_release_audit(table, None)).unwrap_or_default();
     let media_type = plan.media_type.clone();
-    let destroy_by = tables().filter_map(destroy_by_of).min();
+    let destroy_by = tables().filter_map(find_destruction_deadline).min();
 
     // Normalise the new document as the original one was.
     let format = service.find_format(media_type.as_deref());

@@ -18,7 +18,7 @@ use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
-use crate::publish::supersede::notices::{SupersessionPlan, notice_version};
+use crate::publish::supersede::notices::{SupersessionPlan, choose_notice_version};
 use crate::publish::supersede::outdated_hubs::HubsBehind;
 use crate::publish::versions::holders::VersionHolders;
 use crate::publish::versions::stored::rebuild_stored_object;
@@ -64,7 +64,7 @@ pub(crate) fn resend_newest_versions(service: &Publisher, objects: &BTreeSet<Obj
                 batch.push(planned);
             }
             Ok(None) => {}
-            Err(error) => skip_if_permanent(uuid, error)?,
+            Err(error) => log_permanent_or_return_transient(uuid, error)?,
         }
 
         if bytes >= BATCH_BYTES {
@@ -145,7 +145,7 @@ fn plan_for_intended_hubs(
 
     // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
     let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
-    let to = hubs.filter(|hub| !behind.intended_classes(engine, hub).is_empty()).collect();
+    let to = hubs.filter(|hub| !behind.find_classes_intended_for_hub(engine, hub).is_empty()).collect();
     parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
     Ok(plan_as_marked(service, planned.parsed, &parameters)?.pop())
 }
@@ -170,7 +170,7 @@ fn merge_release_parameters(
 }
 
 /// Tells the reachable hubs that are still behind that their version is superseded.
-pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+pub(crate) fn send_notices_or_schedule_supersession(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
     // A concurrent publish could otherwise give a hub a notice and a view under one version.
     let _locked = service.under_way.lock(objects.clone());
 
@@ -189,7 +189,7 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
     for (uuid, mut holders) in holders {
         holders.hubs.retain(|hub| snapshot.may_receive(hub));
         if !holders.hubs.is_empty() && (!holders.notified || refused.contains(&uuid)) {
-            supersede_in_log(service, uuid, &holders)?;
+            schedule_supersession_leaves(service, uuid, &holders)?;
         }
     }
     Ok(())
@@ -221,7 +221,7 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
         if let Err(error) =
             plan.add_notice_for_holders(service, format, successor, holders, &PublishParameters::default())
         {
-            skip_if_permanent(&newest.uuid, error)?;
+            log_permanent_or_return_transient(&newest.uuid, error)?;
             plan.add_unnotified_holders(holders);
         }
     }
@@ -233,11 +233,11 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
 fn would_notice_take_needed_version(behind: &HubsBehind, holders: &VersionHolders, left_out: &BTreeSet<HubId>) -> bool {
     let newest = behind.newest.object.version;
     let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(left_out);
-    needs_number && notice_version(holders.version, newest) == newest
+    needs_number && choose_notice_version(holders.version, newest) == newest
 }
 
 /// Orders the leaves that supersede a version at hubs to which not even a notice may be released. Policy does not apply to them.
-fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
+fn schedule_supersession_leaves(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
     let empty =
         SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new() };
     let mut scope = SupersededScope::load_decided(&service.store, &uuid)?.unwrap_or(empty);
@@ -248,7 +248,7 @@ fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVers
         *last = holders.version.max(*last);
     }
 
-    service.store.cursors.change_cursors([scope.decided_row()])?;
+    service.store.cursors.change_cursors([scope.build_decided_scope_row()])?;
     service.superseding.notify_one();
     Ok(())
 }
@@ -263,7 +263,7 @@ fn collect_refused_objects(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<O
             }
             ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
             ExecutionOutcome::Refused(planned, error) => {
-                skip_if_permanent(&planned.plan.object, error)?;
+                log_permanent_or_return_transient(&planned.plan.object, error)?;
                 refused.insert(planned.plan.object);
             }
         }
@@ -271,7 +271,7 @@ fn collect_refused_objects(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<O
     Ok(refused)
 }
 
-fn skip_if_permanent(uuid: &ObjectUuid, error: PublishError) -> Result<(), PublishError> {
+fn log_permanent_or_return_transient(uuid: &ObjectUuid, error: PublishError) -> Result<(), PublishError> {
     if error.is_transient() {
         return Err(error);
     }

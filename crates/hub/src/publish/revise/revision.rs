@@ -17,7 +17,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use jiff::Timestamp;
 
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{VERSION_STEP, lineage};
 use crate::error::ServiceError;
 use crate::inputs::{DerivationInput, DerivationInputs};
@@ -27,7 +27,7 @@ use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{numbering, related};
 use crate::publish::release::dispatch::{self, ReleaseRequest};
 use crate::publish::response::PublishedObject;
-use crate::publish::versions::history::{ReleaseRecord, load_current_version};
+use crate::publish::versions::history::{ReleaseRecord, load_current_object_and_parameters};
 use crate::publish::{PublishError, Publisher};
 
 pub(crate) struct RevisedDocument {
@@ -105,7 +105,7 @@ pub(crate) fn prepare_revision(
     uuid: &ObjectUuid,
     edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
 ) -> Result<RevisedDocument, ServiceError> {
-    let (mut object, parameters) = load_current_version(service, uuid)?;
+    let (mut object, parameters) = load_current_object_and_parameters(service, uuid)?;
     let format = service.find_format(Some(&object.media_type));
     let version = object.version;
 
@@ -149,7 +149,7 @@ fn normalise_and_validate_revision(
             return Err(ServiceError::usage_error("this hub cannot number a new version of this format"));
         }
         floors.check_not_weakened(next)?;
-        crate::publish::check_second_person(service, &planned)?;
+        crate::publish::check_second_person_approval(service, &planned)?;
 
         // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
         if next.uuid != *uuid
@@ -199,7 +199,7 @@ pub(crate) fn revise_draft(
     let format = service.find_format(Some(&object.media_type));
     let edited = apply_edits(format.schema(), &mut object, edit, None)?;
     let (document, floors) = rebuild_document(format, object, &edited)?;
-    floors.check_not_weakened(&crate::publish::read_single_object(service, format, &document)?)?;
+    floors.check_not_weakened(&crate::publish::parse_and_mark_single_object(service, format, &document)?)?;
     Ok(document)
 }
 
@@ -264,7 +264,7 @@ impl RevisedDocument {
 }
 
 fn load_own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
-    let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
+    let Some(newest) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
     Ok(ReleaseRecord::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
 }
 

@@ -17,7 +17,7 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::{has_unknown_recipients, load_release_table, own_versions};
+use crate::catalog::ownership::{has_unknown_recipients, load_release_table, load_own_versions};
 use crate::order::PublishParameters;
 use crate::publish::plan::repeat;
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
@@ -57,7 +57,7 @@ pub(crate) fn record_outdated_holders(
     planned.is_kept_here = planned.plan.releases_nothing() && supersession.has_effect();
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
-    planned.remaining_holders = repeat::find_remaining_holders(service, planned)?;
+    planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
     Ok(())
 }
 
@@ -80,7 +80,7 @@ pub(in crate::publish) fn plan_supersession(
         return Ok(SupersessionPlan { stores_version: keep, ..SupersessionPlan::default() });
     }
 
-    let records = own_versions(&service.catalog, &planned.plan.object)?;
+    let records = load_own_versions(&service.catalog, &planned.plan.object)?;
     let mut supersession = SupersessionPlan {
         stores_version: planned.plan.releases_nothing() && needs_local_copy(planned, records.last()),
         has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
@@ -187,7 +187,7 @@ fn refuse_taken_version(
     let version = planned.plan.version;
     let held = holders.version;
 
-    let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(recipients);
+    let has_taken_version = choose_notice_version(held, version) == version && !holders.hubs.is_disjoint(recipients);
     if has_taken_version && was_notice_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
         return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
     }
@@ -195,7 +195,7 @@ fn refuse_taken_version(
 }
 
 /// Numbers a notice just below the new version if there is room, so that its recipients can still receive that version later.
-pub(in crate::publish) fn notice_version(held: ObjectVersion, new: ObjectVersion) -> ObjectVersion {
+pub(in crate::publish) fn choose_notice_version(held: ObjectVersion, new: ObjectVersion) -> ObjectVersion {
     let before = ObjectVersion(new.0.saturating_sub(1));
     if before > held { before } else { new }
 }
@@ -217,7 +217,7 @@ impl SupersessionPlan {
     ) -> Result<(), PublishError> {
         let VersionHolders { version: held, class, hubs, .. } = holders;
         let planned =
-            plan_notice(service, format, (uuid, notice_version(*held, later)), class, hubs, parameters.urgent)?;
+            plan_notice(service, format, (uuid, choose_notice_version(*held, later)), class, hubs, parameters.urgent)?;
         self.add_planned_notice(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
     }
 

@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::notices::was_notice_sent;
-use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
+use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{PublishError, Publisher};
 
@@ -29,7 +29,7 @@ impl HubsBehind {
     /// none.
     pub(crate) fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let catalog = &service.catalog;
-        let records = own_versions(catalog, uuid)?;
+        let records = load_own_versions(catalog, uuid)?;
         let (Some(oldest), Some(newest)) = (records.first(), records.last()) else { return Ok(None) };
 
         // An import withdraws its earlier version instead, and features distribute their internal objects themselves.
@@ -42,7 +42,7 @@ impl HubsBehind {
 
         // Of the members that lack the newest version, only those that hold some version are behind.
         let copies = records.iter().filter(|copy| copy.object.version == newest.object.version);
-        let (lacking, tables) = find_members_without(service, copies)?;
+        let (lacking, tables) = find_nonrecipients_and_release_tables(service, copies)?;
         let holders = group_by_newest_version(service, &records, lacking)?;
         if holders.is_empty() {
             return Ok(None);
@@ -76,11 +76,11 @@ impl HubsBehind {
             return BTreeSet::new();
         }
         let hubs = self.holders.iter().flat_map(|holders| &holders.hubs);
-        hubs.filter(|hub| !self.intended_classes(engine, hub).is_empty()).copied().collect()
+        hubs.filter(|hub| !self.find_classes_intended_for_hub(engine, hub).is_empty()).copied().collect()
     }
 
     /// The classes of the newest version that a hub was given, or would have been given at that time had it been active.
-    pub(in crate::publish) fn intended_classes(&self, engine: &Engine, hub: &HubId) -> BTreeSet<&MarkingClass> {
+    pub(in crate::publish) fn find_classes_intended_for_hub(&self, engine: &Engine, hub: &HubId) -> BTreeSet<&MarkingClass> {
         let mut classes = BTreeSet::new();
         for table in &self.tables {
             let mut recipients = table.recipients.iter().enumerate();
@@ -89,7 +89,7 @@ impl HubsBehind {
             classes.extend(released_classes(table, position));
             if recipient.status == HubStatus::Suspended && !table.is_history() {
                 let active = HubPrincipal { status: HubStatus::Active, ..recipient.clone() };
-                classes.extend(permitted_classes(engine, table, &active));
+                classes.extend(find_permitted_classes(engine, table, &active));
             }
         }
         classes
@@ -98,9 +98,9 @@ impl HubsBehind {
     /// Whether a further release may go out unattended: no hub gets more than was meant for it, nor TLP:RED that it was not given.
     pub(in crate::publish) fn may_resend(&self, engine: &Engine, release: &ReleaseAudit) -> bool {
         release.recipients.iter().enumerate().all(|(position, recipient)| {
-            let mut allowed = self.intended_classes(engine, &recipient.hub);
+            let mut allowed = self.find_classes_intended_for_hub(engine, &recipient.hub);
             allowed.retain(|class| class.tlp != Tlp::Red);
-            allowed.extend(given_classes(&self.tables, &recipient.hub));
+            allowed.extend(collect_classes_given_to_hub(&self.tables, &recipient.hub));
 
             released_classes(release, position).is_subset(&allowed)
         })
@@ -113,7 +113,7 @@ impl HubsBehind {
 }
 
 /// The other members that got none of these copies, and the decision tables of the copies' releases.
-fn find_members_without<'r>(
+fn find_nonrecipients_and_release_tables<'r>(
     service: &Publisher,
     copies: impl Iterator<Item = &'r ObjectRecord>,
 ) -> Result<(BTreeSet<HubId>, Vec<ReleaseAudit>), StoreError> {
@@ -135,7 +135,7 @@ fn find_members_without<'r>(
 }
 
 /// The classes that any of these releases gave to a hub.
-pub(in crate::publish) fn given_classes<'t>(tables: &'t [ReleaseAudit], hub: &HubId) -> BTreeSet<&'t MarkingClass> {
+pub(in crate::publish) fn collect_classes_given_to_hub<'t>(tables: &'t [ReleaseAudit], hub: &HubId) -> BTreeSet<&'t MarkingClass> {
     let mut given = BTreeSet::new();
     for table in tables {
         if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {
@@ -151,7 +151,7 @@ pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize
 }
 
 /// The classes that `engine` releases to a hub under the addressing and at the time of a release.
-pub(in crate::publish) fn permitted_classes<'t>(
+pub(in crate::publish) fn find_permitted_classes<'t>(
     engine: &Engine,
     table: &'t ReleaseAudit,
     hub: &HubPrincipal,

@@ -8,9 +8,9 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 
 use super::narrowing;
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::membership::MembershipSnapshot;
-use crate::publish::derived::{RaisedParts, container_class, dependents, find_missing_restriction};
+use crate::publish::derived::{RaisedParts, load_container_class, dependents, find_missing_restriction};
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::{PlannedPublish, Publisher};
 
@@ -23,7 +23,7 @@ pub(in crate::publish) fn describe_effects(
     effect: RepublishEffect,
 ) -> Result<AffectedObject, StoreError> {
     let object = &planned.parsed.object;
-    let stored = own_versions(&service.catalog, &object.uuid)?;
+    let stored = load_own_versions(&service.catalog, &object.uuid)?;
     let is_new = stored.last().is_some_and(|newest| newest.object.version < object.version);
 
     // A first or repeated version takes nothing back, so it is compared with nothing.
@@ -71,7 +71,7 @@ fn find_derived_to_withdraw(
     // The closure says whether one derived object has to go.
     dependents::find_transitive_dependents(service, &draft.uuid, |dependent| {
         // An object whose publisher named this input must stay at least as strict as the input as a whole.
-        let dependent_class = container_class(catalog, &dependent.record)?;
+        let dependent_class = load_container_class(catalog, &dependent.record)?;
         let is_too_open = dependent.is_declared
             && dependent_class.is_some_and(|class| find_missing_restriction(&class, &input_class, now).is_some());
         if is_withdrawn || is_too_open {

@@ -14,7 +14,7 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use crate::catalog::ownership::{Recipients, load_recipients};
-use crate::catalog::views::to_planned_order;
+use crate::catalog::views::reorder_container_first;
 use crate::catalog::{history, stored_view};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
@@ -42,7 +42,7 @@ pub struct ReleaseRecord {
 
 impl PublishedVersion {
     /// The record of the newest version and its [releases](Self::releases), without opening it.
-    pub(crate) fn find_releases(
+    pub(crate) fn load_newest_record_and_releases(
         service: &Publisher,
         uuid: &ObjectUuid,
     ) -> Result<(ObjectRecord, Vec<ReleaseRecord>), ServiceError> {
@@ -65,7 +65,7 @@ impl PublishedVersion {
 
     /// Loads the newest version and its release decisions.
     pub fn load_newest(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
-        let (newest, releases) = Self::find_releases(service, uuid)?;
+        let (newest, releases) = Self::load_newest_record_and_releases(service, uuid)?;
         if newest.is_content_lost() {
             let lost = ServiceError::not_found_with_message("the content of its newest version was lost in a restore");
             return Err(lost.with_hint("publish the file again"));
@@ -78,7 +78,7 @@ impl PublishedVersion {
         let is_imported = view.share().origin_proof.is_some();
         let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
         let media_type = view.share().media_type.clone();
-        Ok(Self { units: to_planned_order(view.units()), media_type, native_digest, releases })
+        Ok(Self { units: reorder_container_first(view.units()), media_type, native_digest, releases })
     }
 
     /// The object with its released markings, and its last addressing.
@@ -89,7 +89,7 @@ impl PublishedVersion {
     }
 
     /// [`Self::to_object_and_parameters`] if the addressing is lost: only for hubs that have all of the version, so that nobody gets more than before.
-    fn address_to_holders(
+    fn build_object_addressed_to_holders(
         &self,
         service: &Publisher,
         copy: &ObjectRef,
@@ -156,7 +156,7 @@ impl ReleaseRecord {
 }
 
 /// The current version with its released markings, and a request addressed to the recipients of all its releases.
-pub(in crate::publish) fn load_current_version(
+pub(in crate::publish) fn load_current_object_and_parameters(
     service: &Publisher,
     uuid: &ObjectUuid,
 ) -> Result<(CtiObject, PublishParameters), ServiceError> {
@@ -168,7 +168,7 @@ pub(in crate::publish) fn load_current_version(
     let published = PublishedVersion::load_newest(service, uuid)?;
     let (parsed, PublishParameters { mut addressing, urgent, .. }) = match load_recipients(&service.catalog, &record)? {
         Recipients::Unknown(hubs) if published.releases.is_empty() => {
-            published.address_to_holders(service, &record.object, hubs)?
+            published.build_object_addressed_to_holders(service, &record.object, hubs)?
         }
         _ => published.to_object_and_parameters()?,
     };

@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 use crate::catalog::ownership::{Recipients, load_recipients};
 use crate::catalog::{Catalog, lineage};
 use crate::publish::Publisher;
-use crate::publish::derived::container_class;
+use crate::publish::derived::load_container_class;
 
 /// Key prefix for the [`PrunedEditions`] of each feed.
 const PRUNED: &str = "retention/holders/";
@@ -37,12 +37,12 @@ pub(in crate::publish) fn group_by_newest_version(
     if hubs.is_empty() {
         return Ok(Vec::new());
     }
-    let pruned = PrunedEditions::load(&service.catalog, &newest.object.uuid, records)?;
+    let pruned = PrunedEditions::load_and_update_cache(&service.catalog, &newest.object.uuid, records)?;
 
     // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
     let mut by_version = BTreeMap::new();
     for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
-        group_recipients_by_version(service, record, &mut hubs, &mut by_version)?;
+        move_recipients_into_version_group(service, record, &mut hubs, &mut by_version)?;
         if hubs.is_empty() {
             break;
         }
@@ -51,7 +51,7 @@ pub(in crate::publish) fn group_by_newest_version(
 }
 
 /// Moves those of `hubs` that were given a copy into the group of its version.
-fn group_recipients_by_version(
+fn move_recipients_into_version_group(
     service: &Publisher,
     record: &ObjectRecord,
     hubs: &mut BTreeSet<HubId>,
@@ -90,7 +90,7 @@ fn load_releases(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<Release
         }
         Recipients::Unknown(known) => {
             releases
-                .extend(container_class(catalog, record)?.map(|class| Release { class, hubs: Vec::from_iter(known) }));
+                .extend(load_container_class(catalog, record)?.map(|class| Release { class, hubs: Vec::from_iter(known) }));
         }
     }
     Ok(releases)
@@ -122,7 +122,7 @@ struct PrunedEditions {
 impl PrunedEditions {
     /// Loads the cache of a feed, and adds the editions that were pruned since it was saved. `records` are oldest
     /// first.
-    fn load(catalog: &Catalog, feed: &ObjectUuid, records: &[ObjectRecord]) -> Result<Self, StoreError> {
+    fn load_and_update_cache(catalog: &Catalog, feed: &ObjectUuid, records: &[ObjectRecord]) -> Result<Self, StoreError> {
         let Some(last_pruned) = catalog.last_pruned_version(feed)? else { return Ok(Self::default()) };
 
         // A missing or damaged cache is rebuilt from the start.

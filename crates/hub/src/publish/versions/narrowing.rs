@@ -12,8 +12,8 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
-use crate::catalog::views::to_planned_order;
+use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
+use crate::catalog::views::reorder_container_first;
 use crate::catalog::{Catalog, superseded};
 use crate::publish::class_index::ClassIndex;
 
@@ -24,7 +24,7 @@ pub(crate) fn find_earlier_versions(
     version: ObjectVersion,
 ) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut earlier = Vec::new();
-    for record in own_versions(catalog, uuid)?.into_iter().filter(|record| record.object.version < version) {
+    for record in load_own_versions(catalog, uuid)?.into_iter().filter(|record| record.object.version < version) {
         if record.standing == ObjectStatus::Own || superseded::is_hidden(&catalog.store, &record)? {
             earlier.push(record);
         }
@@ -63,7 +63,7 @@ pub(crate) fn find_excluded_hubs(
     }
 
     // Which units these hubs got is unknown, so they count if any other hub does, or if they get nothing now.
-    unrecorded.retain(|hub| !excluded.is_empty() || !classes_by_hub(new_table).contains_key(hub));
+    unrecorded.retain(|hub| !excluded.is_empty() || !group_released_classes_by_hub(new_table).contains_key(hub));
     excluded.append(&mut unrecorded);
     Ok(excluded)
 }
@@ -81,8 +81,8 @@ fn find_excluded_recipients(
     new_table: &ReleaseAudit,
     load_units: &dyn Fn() -> Result<Option<Units>, StoreError>,
 ) -> Result<BTreeSet<HubId>, StoreError> {
-    let mut given = classes_by_hub(old_table);
-    let releases = ReleasePair { old_table, new_table, given_now: classes_by_hub(new_table) };
+    let mut given = group_released_classes_by_hub(old_table);
+    let releases = ReleasePair { old_table, new_table, given_now: group_released_classes_by_hub(new_table) };
 
     // The tables alone usually rule a loss out, which saves opening both versions.
     if !given.iter().any(|(hub, classes)| releases.may_lose_any_unit(hub, classes)) {
@@ -148,7 +148,7 @@ fn index_stored_classes(
         return Ok(None);
     }
 
-    let units = to_planned_order(view.units());
+    let units = reorder_container_first(view.units());
     let occurrences = units.iter().map(|unit| hash_unit_identity(&unit)).zip(table.unit_classes()).collect();
     Ok(Some(ClassIndex::new(occurrences)))
 }
@@ -184,7 +184,7 @@ fn compare_unit_classes(
 
         // Equal units may occur under several markings. This one has changed only if it matches none of them.
         let mut old_markings = old_classes.iter().filter_map(|class| old_table.classes.get(*class as usize));
-        if !old_markings.any(|old_marking| is_unchanged(old_marking, new_marking)) {
+        if !old_markings.any(|old_marking| is_same_or_retained_longer(old_marking, new_marking)) {
             changed.extend(old_classes.into_iter().map(|old_class| (old_class, new_class)));
         }
     }
@@ -198,7 +198,7 @@ fn estimate_class_changes(old_table: &ReleaseAudit, new_table: &ReleaseAudit) ->
     for (class, size) in count_units_by_class(new_table) {
         let Some(marking) = new_table.classes.get(class as usize) else { continue };
         let (same, others): (Vec<_>, Vec<_>) =
-            (0u32..).zip(&old_table.classes).partition(|(_, old)| is_unchanged(old, marking));
+            (0u32..).zip(&old_table.classes).partition(|(_, old)| is_same_or_retained_longer(old, marking));
 
         let size_before: usize = same.iter().filter_map(|(old, _)| sizes_before.get(old)).sum();
         if size > size_before {
@@ -217,7 +217,7 @@ fn count_units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, usize> {
 }
 
 /// A retention period moves the destroy-by time with each version, which is no reason to withdraw anything.
-fn is_unchanged(old: &MarkingClass, new: &MarkingClass) -> bool {
+fn is_same_or_retained_longer(old: &MarkingClass, new: &MarkingClass) -> bool {
     let is_extended = old.destroy_by.is_some() && old.destroy_by < new.destroy_by;
     if is_extended { *old == MarkingClass { destroy_by: old.destroy_by, ..new.clone() } } else { old == new }
 }
@@ -259,7 +259,7 @@ fn adds_restriction(old: &Marking, new: &Marking) -> bool {
 }
 
 /// The marking classes of units that each recipient got.
-pub(in crate::publish) fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
+pub(in crate::publish) fn group_released_classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
     let released = table.recipients.iter().enumerate().map(|(at, hub)| (hub.hub, table.released_classes(at)));
     released.filter(|(_, classes)| !classes.is_empty()).collect()
 }

@@ -4,7 +4,7 @@ use cresset_protocol::object::cti::{PathStep, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 /// Whether a unit's top-level fields include first-seen and last-seen times. Nested fields are ignored.
-pub(super) fn is_dated(schema: &dyn Schema, unit: &Unit) -> bool {
+pub(super) fn has_first_and_last_seen(schema: &dyn Schema, unit: &Unit) -> bool {
     let depth = unit_path(unit).map_or(0, |place| place.len() + 1);
     [FieldRoles::FIRST_SEEN, FieldRoles::LAST_SEEN].into_iter().all(|role| {
         let field =

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use super::indicator::{is_dated, unit_path};
+use super::indicator::{has_first_and_last_seen, unit_path};
 use crate::config::{QualityEnforcement, QualityRequirements, RequiredField};
 use crate::review::quality::report::QualityGap;
 
@@ -80,12 +80,12 @@ fn find_undated_indicators(schema: &dyn Schema, units: &Units) -> Option<Quality
 
 /// The positions of the indicators without times.
 fn list_undated_positions(schema: &dyn Schema, units: &Units) -> Vec<usize> {
-    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
+    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && has_first_and_last_seen(schema, unit));
     let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| unit_path(&unit).map(<[_]>::to_vec)).collect();
 
     let mut undated = Vec::new();
     for (position, unit) in units.iter().enumerate() {
-        if schema.is_for_detection(&unit) && !is_dated(schema, &unit) && !is_in_object(&unit, &dated) {
+        if schema.is_for_detection(&unit) && !has_first_and_last_seen(schema, &unit) && !is_in_object(&unit, &dated) {
             undated.push(position);
         }
     }

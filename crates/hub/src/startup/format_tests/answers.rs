@@ -8,7 +8,7 @@ use cresset_provenance::queues::Queue;
 use super::canaries::{has, stored};
 use super::documents::{Document, format_names};
 use crate::publish::api::submit::{PublishMode, ReleaseRequest};
-use crate::publish::read_with_warnings;
+use crate::publish::parse_single_object_with_warnings;
 use crate::publish::response::PublishedObject;
 use crate::review::{self, ReviewQueueCase, ReviewerAnswer};
 use crate::startup::fixture::{TestHub, replicate};
@@ -30,7 +30,7 @@ async fn publish_and_answer(
     };
     let native = queue.store.queues.document(Queue::Review, number).unwrap().unwrap();
     let of_case = publisher.find_format(case.order.media_type.as_deref());
-    let parsed = read_with_warnings(publisher, of_case, &native).unwrap();
+    let parsed = parse_single_object_with_warnings(publisher, of_case, &native).unwrap();
     let answered = review::apply_answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
     answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
     let native = answered.corrected.native.into();

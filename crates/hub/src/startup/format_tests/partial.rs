@@ -118,7 +118,7 @@ async fn the_beginning_does_not_tell_whether_anything_is_hidden() {
         let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red();
         let whole = reader.get(&uuid(EVENT)).unwrap().unwrap();
         assert_eq!(whole.grant().shows_all_unchanged(), is_cleared);
-        assert_eq!(reader.open_superseded_heading(whole.handle()).unwrap().unwrap().is_partial(), is_cleared);
+        assert_eq!(reader.open_heading_unlogged(whole.handle()).unwrap().unwrap().is_partial(), is_cleared);
         let mut views = Vec::new();
         let collect = |_, shown: Option<AuthorisedView>| {
             views.extend(shown);

@@ -145,7 +145,7 @@ impl Journal {
         let mut current = BTreeSet::new();
         let mut rows = Vec::new();
         for id in self.directory.list_entry_ids()? {
-            let Some(entry) = self.load_unless_outdated(&id, unjournaled_until)? else { continue };
+            let Some(entry) = self.load_or_discard_entry(&id, unjournaled_until)? else { continue };
             *highest = entry.revision.max(*highest);
 
             let stored_revision = revisions.get(&entry.item).copied().unwrap_or(0);
@@ -162,7 +162,7 @@ impl Journal {
     }
 
     /// Decrypts an entry. An unreadable one is skipped, and one from before `first_revision` is deleted.
-    fn load_unless_outdated(
+    fn load_or_discard_entry(
         &self,
         id: &str,
         first_revision: u64,

@@ -68,7 +68,7 @@ impl Pair {
         let query = serde_json::from_value(query).unwrap();
         origin.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.unwrap();
         until_served(origin, version).await;
-        let views = origin.catalog.views_of_copy(&served(origin).unwrap()).unwrap();
+        let views = origin.catalog.load_views_of_copy(&served(origin).unwrap()).unwrap();
         let digest = views.iter().find(|view| view.hubs.contains(&self.ee.log.me)).unwrap().envelope.unwrap();
         (digest, origin.log.store.envelopes.status(&digest).unwrap().unwrap().len < PATCH_BYTES)
     }
@@ -144,7 +144,7 @@ async fn a_hub_that_erased_the_base_fetches_its_redacted_view_and_continues_the_
     pair.ee.log.store.objects.erase_object(&served(&pair.ee).unwrap().object).unwrap();
     assert!(pair.is_patch(2, "tlp:red").await && pair.is_patch(3, "tlp:red").await);
     until_served(&pair.ee, 3).await;
-    let payload = pair.ee.catalog.payload_if_readable(&served(&pair.ee).unwrap().object).unwrap().unwrap();
+    let payload = pair.ee.catalog.load_payload_if_readable(&served(&pair.ee).unwrap().object).unwrap().unwrap();
     let text = String::from_utf8_lossy(&payload);
     assert!(text.contains("host-152.") && !text.contains("host-0."));
 }
@@ -202,7 +202,7 @@ async fn a_whole_view_goes_only_to_a_recipient_or_the_origin_and_not_after_a_wit
     let ee = &pair.ee;
     let lu = at.log.membership.snapshot().roster.find("LU").unwrap().id;
     let request_for = |holder: &HubServices| {
-        let payload = holder.catalog.payload_if_readable(&served(holder).unwrap().object).unwrap().unwrap();
+        let payload = holder.catalog.load_payload_if_readable(&served(holder).unwrap().object).unwrap().unwrap();
         ViewRequest { log: at.log.id, index: served(ee).unwrap().object.index, target: PatchTarget::of(&payload) }
     };
     let refused = Some(RequestRejection::NotAllowed);

@@ -138,7 +138,7 @@ async fn a_bad_input_is_refused_with_its_cause_and_nothing_is_stored() {
             assert!(error.message.contains(&words), "{error}");
         }
     }
-    assert_eq!((at.catalog.versions(&id(10)).unwrap().len(), inputs(at, 10).len()), (1, 0));
+    assert_eq!((at.catalog.load_version_history(&id(10)).unwrap().len(), inputs(at, 10).len()), (1, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,7 +308,7 @@ async fn a_raised_value_takes_derived_objects_along_even_while_their_owner_is_aw
         cascade(holder);
     }
 
-    assert_eq!(at.withdrawals.derived_objects(&id(1)).unwrap(), [id(10), id(11)].into());
+    assert_eq!(at.withdrawals.list_derived_objects(&id(1)).unwrap(), [id(10), id(11)].into());
     let plan = send(at, event(1, 200, GREEN, AMBER), json!({ "to": "EE,LU", "dry_run": true })).await.unwrap();
     assert_eq!(plan.objects[0].affected[0].derived, [id(10).hyphenated()]);
 
@@ -454,7 +454,7 @@ async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absen
         access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
     };
     let seen = |reader: &Reader<'_>, number: u8| {
-        let inputs = reader.visible_inputs(&reader.current_handle(&id(number)).unwrap().unwrap()).unwrap();
+        let inputs = reader.list_visible_inputs(&reader.current_handle(&id(number)).unwrap().unwrap()).unwrap();
         Vec::from_iter(inputs.iter().map(|handle| handle.object.uuid))
     };
     let organisation = reader_of(ClientKind::Organisation);

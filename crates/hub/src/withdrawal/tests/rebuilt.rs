@@ -74,7 +74,7 @@ fn recover(hub: &HubServices, openings: &[BackedUpLeaf]) {
 /// Takes turns with the background task, which may have logged a withdrawal that is not signed yet.
 fn restrict_rebuilt(hub: &HubServices) {
     let _turn = hub.log.state.rebuilding.lock();
-    while !hub.withdrawals.apply_to_rebuilt_copies(&hub.ingest.ingest_lock).unwrap() {}
+    while !hub.withdrawals.reapply_withdrawals_to_rebuilt_copies(&hub.ingest.ingest_lock).unwrap() {}
 }
 
 fn examine(hub: &HubServices) {
@@ -87,15 +87,15 @@ async fn an_organisation_owns_again_what_it_published_and_not_what_it_only_claim
     back_up(&hub);
     for (number, claimed) in [(1, 100), (2, 50)] {
         let claimant = Claimant { organisation: id(9), version: Some(ObjectVersion(claimed)) };
-        hub.services.catalog.set_claimant(&id(number), Some(claimant)).unwrap();
+        hub.services.catalog.set_or_clear_claimant(&id(number), Some(claimant)).unwrap();
         publish(&hub, event(number, 100, "tlp:green", "tlp:green"), None).await;
     }
 
     let (hub, openings) = lose_disk(hub).await;
     recover(&hub.services, &openings);
 
-    assert_eq!(hub.services.catalog.owner(&id(1)).unwrap(), Some(Owner::Organisation(id(9))));
-    assert_eq!(hub.services.catalog.owner(&id(2)).unwrap(), Some(Owner::Operator));
+    assert_eq!(hub.services.catalog.find_owner(&id(1)).unwrap(), Some(Owner::Organisation(id(9))));
+    assert_eq!(hub.services.catalog.find_owner(&id(2)).unwrap(), Some(Owner::Operator));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -238,7 +238,7 @@ async fn unknown_recipients_lose_what_is_restricted_and_are_warned_of() {
     replicate(&hub.services, &peer);
     withdraw(&hub.services, 2, Class::PersonalData);
     replicate(&hub.services, &peer);
-    assert_eq!(peer.withdrawals.cases_of(&id(2)).unwrap().len(), 2);
+    assert_eq!(peer.withdrawals.list_cases_of_object(&id(2)).unwrap().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -353,7 +353,7 @@ async fn an_erasure_keeps_the_rest_and_reaches_a_lost_version() {
             objects: vec![id(number).hyphenated()],
             items: [].into(),
         };
-        block_in_place(|| hub.services.subjects.erase(&request, 1_001)).unwrap();
+        block_in_place(|| hub.services.subjects.erase_or_correct_value(&request, 1_001)).unwrap();
         replicate(&hub.services, &peer);
         peer.catalog.current_version(&id(number)).unwrap().live().map(|record| record.object.version)
     };

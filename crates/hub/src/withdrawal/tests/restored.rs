@@ -95,7 +95,7 @@ async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
     })
     .await;
     assert_eq!(guarded(&hub), ["resolver.example"]);
-    assert_eq!(hub.services.withdrawals.legal_holds().unwrap(), []);
+    assert_eq!(hub.services.withdrawals.list_legal_holds().unwrap(), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,13 +123,13 @@ async fn a_view_without_its_release_names_the_holders_of_its_key() {
     publish(&hub, event(1, 1, "tlp:green", "tlp:amber"), Some("EE")).await;
     let catalog = &hub.services.catalog;
     let mut record = catalog.current_version(&id(1)).unwrap().live().unwrap();
-    let views = catalog.views_of_copy(&record).unwrap();
+    let views = catalog.load_views_of_copy(&record).unwrap();
     let release = record.object;
     record.object.index = views[1].leaf.index;
     record.header = views[1].envelope;
 
     catalog.store.logs.erase_opening(&release.log, release.index).unwrap();
-    let known = catalog.views_of_copies(&[record]).unwrap();
+    let known = catalog.load_views_of_copies(&[record]).unwrap();
     assert_eq!((known.len(), &known[0].hubs, known[0].is_release_lost), (1, &views[1].hubs, true));
 }
 

@@ -65,7 +65,7 @@ async fn every_stricter_marking_hides_the_earlier_versions_by_the_log_alone() {
         replicate(&hub.services, &peer);
         work(&hub.services);
         assert!(is_served(&peer, number) && is_served(&hub.services, number), "{tag}");
-        assert_eq!(peer.withdrawals.cases_of(&id(number)).unwrap(), []);
+        assert_eq!(peer.withdrawals.list_cases_of_object(&id(number)).unwrap(), []);
     }
 
     assert_eq!(hub.services.withdrawals.list_records().unwrap(), []);

@@ -53,7 +53,7 @@ impl Product {
     fn from_cpe(text: &str) -> Option<Self> {
         let fields: Vec<String> = match text.strip_prefix("cpe:2.3:") {
             Some(formatted) => split_cpe_fields(formatted),
-            None => text.strip_prefix("cpe:/")?.split(':').map(percent_decoded).collect(),
+            None => text.strip_prefix("cpe:/")?.split(':').map(decode_percent_escapes).collect(),
         };
 
         // The fields are part, vendor, product and version. `*` means any, and `-` not applicable.
@@ -77,7 +77,7 @@ impl Product {
         let (namespace, last) = rest.rsplit_once('/').unwrap_or(("", rest));
         let (name, version) = last.split_once('@').unwrap_or((last, ""));
 
-        let stated = |part: &str| (!part.is_empty()).then(|| percent_decoded(part));
+        let stated = |part: &str| (!part.is_empty()).then(|| decode_percent_escapes(part));
         Some(Self {
             notation: ProductNotation::Purl,
             package_type: stated(package_type),
@@ -151,6 +151,6 @@ fn split_cpe_fields(text: &str) -> Vec<String> {
     fields
 }
 
-fn percent_decoded(text: &str) -> String {
+fn decode_percent_escapes(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

@@ -91,7 +91,7 @@ impl VictimUnits {
             }
 
             // One element may list victims of several organisations. Record how much of this unit is shown then.
-            let if_mixed = visibility_in_mixed_element(schema, &visible);
+            let if_mixed = decide_visibility_in_mixed_element(schema, &visible);
             candidates.push((VictimUnit { number, identifiers, elements, if_mixed }, enclosing));
         }
 
@@ -301,7 +301,7 @@ fn collect_public_identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) 
 }
 
 /// How much of a unit is shown if its element has victims of several organisations: only structure and handling labels.
-fn visibility_in_mixed_element(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
+fn decide_visibility_in_mixed_element(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
     let is_handling = |tag: &str| {
         matches!(Label::from_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise)
     };

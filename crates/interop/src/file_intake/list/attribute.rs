@@ -61,7 +61,7 @@ impl PendingAttribute {
     /// Takes `comment` if it is shorter, or sorts first at equal length. The old comment's restrictions still apply.
     pub(super) fn keep_shorter_comment(&mut self, comment: &str) {
         if (comment.len(), comment) < (self.comment.len(), self.comment.as_str()) {
-            self.labels.add(signs::in_text(&self.comment));
+            self.labels.merge(signs::in_text(&self.comment));
             comment.clone_into(&mut self.comment);
         }
     }

@@ -55,7 +55,7 @@ pub(super) fn parse_typed_values(text: &str, hint: TypeHint) -> LeadingValues<'_
 /// The run of values at the beginning of a text.
 pub(super) fn parse_leading_values(text: &str, hint: TypeHint) -> LeadingValues<'_> {
     let mut values = LeadingValues { entries: Vec::new(), rest: skip_separators(text) };
-    if let Some(entry) = parse_path(values.rest, hint) {
+    if let Some(entry) = parse_path_or_registry_key(values.rest, hint) {
         return LeadingValues { entries: vec![entry], rest: "" };
     }
 
@@ -83,7 +83,7 @@ fn is_description(first: &ListValue, entry: &ListValue) -> bool {
 }
 
 /// A registry key, or a path under a heading for files. Both can have spaces.
-fn parse_path(text: &str, hint: TypeHint) -> Option<ListValue> {
+fn parse_path_or_registry_key(text: &str, hint: TypeHint) -> Option<ListValue> {
     let bare = text.trim_start_matches('`');
     let is_path = || bare.starts_with(['%', '/', '~']) || bare.get(1..3) == Some(":\\");
     match hint {
@@ -102,7 +102,7 @@ fn parse_next_value(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)
     let (word, after) = split_first_word(text);
     let (second, after_second) = split_first_word(after.trim_start());
     let (third, after_third) = split_first_word(after_second.trim_start());
-    if let Some((entries, taken)) = range::parse_words(&[word, second, third], hint) {
+    if let Some((entries, taken)) = range::parse_leading_range(&[word, second, third], hint) {
         return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
     }
 
@@ -144,6 +144,6 @@ fn skip_separators(text: &str) -> &str {
 /// Characters of a column's or a sheet's name that are reported.
 pub(super) const NAME_CHARS_MAX: usize = 80;
 
-pub(super) fn shorten_name(name: &str) -> String {
+pub(super) fn sanitise_and_shorten_name(name: &str) -> String {
     name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
 }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 pub(super) use feeds::is_abuse_report;
 pub(super) use inference::infer_columns;
 
-use super::cell::{is_blank_or_placeholder, shorten_name};
+use super::cell::{is_blank_or_placeholder, sanitise_and_shorten_name};
 use super::handling;
 use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
 use super::layout::ColumnUse;
@@ -98,7 +98,7 @@ const DESTINATIONS: &str = "dst dest destination dstip ipdst";
 impl ColumnMeaning {
     fn name(self) -> &'static str {
         match self {
-            Self::Values(hint) => hint.describe(),
+            Self::Values(hint) => hint.type_name(),
             _ => MEANINGS.iter().find(|(meaning, ..)| *meaning == self).map_or("", |(_, name, _)| name),
         }
     }
@@ -137,7 +137,7 @@ impl ColumnMeaning {
             Some(FieldKind::Victim) => return Some(Self::Victim),
             // A header such as `Notes (TLP:AMBER)` labels its column; it does not mean that the cells are labels.
             Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
-            None if handling::is_header(words) => return Some(Self::Label),
+            None if handling::is_handling_header(words) => return Some(Self::Label),
             _ => {}
         }
 
@@ -246,7 +246,7 @@ impl Column {
         self.decided_by = decided_by;
     }
 
-    fn is_network(&self) -> bool {
+    fn holds_machines_or_mailboxes(&self) -> bool {
         matches!(self.meaning, ColumnMeaning::Values(hint) if hint.names_machine_or_mailbox())
     }
 
@@ -268,7 +268,7 @@ impl Column {
         let Self { meaning, decided_by, .. } = *self;
         let shared =
             matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil);
-        ColumnUse { number: at + 1, name: shorten_name(&self.header), meaning: meaning.name(), shared, decided_by }
+        ColumnUse { number: at + 1, name: sanitise_and_shorten_name(&self.header), meaning: meaning.name(), shared, decided_by }
     }
 }
 

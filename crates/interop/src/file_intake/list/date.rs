@@ -60,7 +60,7 @@ pub(super) fn parse_leading_date(text: &str) -> Option<Timestamp> {
 }
 
 /// The end of the period that a cell covers: a date without a time means the whole day.
-pub(super) fn end_of_period(cell: &str, time: Timestamp) -> Timestamp {
+pub(super) fn extend_date_to_day_end(cell: &str, time: Timestamp) -> Timestamp {
     const DAY_S: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
     let is_epoch = cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit());
     let is_day = !is_epoch && !cell.contains(':') && time.as_second() % DAY_S == 0;

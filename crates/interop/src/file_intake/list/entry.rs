@@ -107,7 +107,7 @@ impl ListValue {
                 Self::new("hostname", format!("*.{domain}"))
             }
             Some(domain) => Self::from_dotted_name(name, &domain, hint, is_defanged)?,
-            None => Self::from_non_name(&plain, hint, is_defanged)?,
+            None => Self::parse_non_domain_indicator(&plain, hint, is_defanged)?,
         };
         Some(Self { is_defanged, ..entry })
     }
@@ -142,7 +142,7 @@ impl ListValue {
     }
 
     /// Recognises a value that is not a dotted name, such as an address, a URL, a mailbox or a hash.
-    fn from_non_name(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
+    fn parse_non_domain_indicator(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
         let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
         let found = parse_indicator(titled_link.unwrap_or(text))?;
 
@@ -263,7 +263,7 @@ impl<'n> DottedName<'n> {
             return Some(self.to_host());
         }
 
-        let may_be_file = !self.is_public || self.is_rare_file_name() || has_word(AMBIGUOUS_ENDINGS, self.ending);
+        let may_be_file = !self.is_public || self.has_rare_file_extension() || has_word(AMBIGUOUS_ENDINGS, self.ending);
         match hint {
             TypeHint::File if may_be_file => Some(self.to_value("filename")),
             TypeHint::Type("mobile-application-id") => Some(self.to_value("mobile-application-id")),
@@ -284,12 +284,12 @@ impl<'n> DottedName<'n> {
         } else if has_word(AMBIGUOUS_ENDINGS, self.ending) && self.has_file_shape {
             Some(ListValue { ambiguity: Some(TypeAmbiguity::FileOrDomain), ..self.to_value("filename") })
         } else {
-            Some(ListValue { could_be_file: self.is_rare_file_name(), ..self.to_host() })
+            Some(ListValue { could_be_file: self.has_rare_file_extension(), ..self.to_host() })
         }
     }
 
     /// Whether it could be a file whose extension is more often a top-level domain, like `.pl`.
-    fn is_rare_file_name(&self) -> bool {
+    fn has_rare_file_extension(&self) -> bool {
         has_word(RARE_ENDINGS, self.ending) && self.has_file_shape
     }
 

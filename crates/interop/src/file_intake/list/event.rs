@@ -113,7 +113,7 @@ impl ListEventBuilder {
 
     /// Applies labels to the whole list, such as those of a page footer.
     pub(super) fn apply_list_wide_labels(&mut self, labels: ListLabels) {
-        self.list_labels.add(labels);
+        self.list_labels.merge(labels);
     }
 
     /// Begins an attachment or archive member, which is read like a separate list.
@@ -129,31 +129,31 @@ impl ListEventBuilder {
     /// Ends a nested file. Its restrictions cover the whole list, as a cover letter's would; its permissions only its values.
     pub(super) fn end_file(&mut self, outer: OuterFileState) {
         let own = std::mem::replace(&mut self.list_labels, outer.list_labels);
-        self.list_labels.add(own.restrictions());
+        self.list_labels.merge(own.keep_restrictions());
         self.has_values |= outer.has_values;
-        self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.add(own.permissions()));
+        self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.merge(own.keep_explicit_labels()));
     }
 
     /// Applies the labels of a line without values.
     pub(super) fn apply_heading_labels(&mut self, labels: ListLabels, scope: LabelScope) {
         if self.is_empty() {
             self.begins_with_label |= labels.labelled_tlp().is_some();
-            return self.list_labels.add(labels);
+            return self.list_labels.merge(labels);
         }
         if labels.is_empty() {
             return;
         }
 
-        self.pending_labels.add(labels);
+        self.pending_labels.merge(labels);
         let scope = if self.is_above_sheet && scope != LabelScope::List { LabelScope::Section } else { scope };
-        let restrictions = labels.restrictions();
-        self.footer.restrictions.add(restrictions);
+        let restrictions = labels.keep_restrictions();
+        self.footer.restrictions.merge(restrictions);
         self.footer.contacts = 0;
 
         if scope == LabelScope::List || scope != LabelScope::Section && !self.begins_with_label {
-            self.list_labels.add(restrictions);
+            self.list_labels.merge(restrictions);
         } else if scope == LabelScope::Paragraph {
-            self.paragraph.restrictions.add(restrictions);
+            self.paragraph.restrictions.merge(restrictions);
         }
     }
 
@@ -177,7 +177,7 @@ impl ListEventBuilder {
     pub(super) fn add_row(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
         self.has_values = true;
         self.is_above_sheet = false;
-        self.section_labels.add(take(&mut self.pending_labels));
+        self.section_labels.merge(take(&mut self.pending_labels));
 
         // Restrictions above this row can be a footer only while no more than a few contact details follow them.
         self.footer.contacts += row.entries.len();
@@ -186,7 +186,7 @@ impl ListEventBuilder {
             self.footer = PossibleFooter::default();
         }
 
-        let labels = self.collect_row_labels(&row);
+        let labels = self.collect_and_propagate_row_labels(&row);
         let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
         let report_index = self.report.record_line(line, classify_row(&row.entries, to_ids), labels);
         self.report_review_reasons(line, &row, labels);
@@ -217,27 +217,27 @@ impl ListEventBuilder {
 
     /// Handles a hidden row. Its values are not shared, but its labels apply if a visible row repeats them.
     pub(super) fn add_hidden_row(&mut self, row: ParsedRow) -> Result<(), IntakeError> {
-        let mut labels = self.collect_row_labels(&row);
-        labels.add(row.comment_signs);
+        let mut labels = self.collect_and_propagate_row_labels(&row);
+        labels.merge(row.comment_signs);
         let (victims, others): (Vec<_>, Vec<_>) = row.entries.into_iter().partition(ListValue::is_victim);
-        let restrictions = labels.restrictions();
+        let restrictions = labels.keep_restrictions();
         if !restrictions.is_empty() {
             for entry in others {
-                self.hidden.entry((entry.type_name, entry.value)).or_default().add(restrictions);
+                self.hidden.entry((entry.type_name, entry.value)).or_default().merge(restrictions);
             }
         }
         self.add_victims(victims)
     }
 
-    fn collect_row_labels(&mut self, row: &ParsedRow) -> ListLabels {
+    fn collect_and_propagate_row_labels(&mut self, row: &ParsedRow) -> ListLabels {
         let mut labels = self.section_labels;
-        labels.add(row.signs);
+        labels.merge(row.signs);
         // The hub later scans shared comments for phrases such as "do not share", so record only those that it would miss.
         let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
-        labels.add(RestrictionSigns { suspected, ..row.comment_signs });
+        labels.merge(RestrictionSigns { suspected, ..row.comment_signs });
         labels.distribution = row.distribution;
         for signs in [row.signs, row.comment_signs].into_iter().filter(|signs| signs.is_about_document) {
-            self.list_labels.add(ListLabels::from(signs).restrictions());
+            self.list_labels.merge(ListLabels::from(signs).keep_restrictions());
         }
         labels
     }
@@ -258,8 +258,8 @@ impl ListEventBuilder {
 
             // A repeated value keeps the restrictions of all its occurrences.
             if let Some(earlier) = self.attributes.get_mut(position) {
-                earlier.labels.add(labels);
-                earlier.labels.add(row.comment_signs);
+                earlier.labels.merge(labels);
+                earlier.labels.merge(row.comment_signs);
                 earlier.merge_duplicate(&entry, to_ids, dates);
                 // A feed is imported again and again, and reordering its lines must not change which comment wins.
                 // Taking the shorter one also keeps the text within its limit.
@@ -311,7 +311,7 @@ impl ListEventBuilder {
             neighbours::is_file_listing(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
         for at in positions {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
-            attribute.labels.add(restrictions);
+            attribute.labels.merge(restrictions);
             if are_files && attribute.entry.could_be_file {
                 attribute.entry.ambiguity = Some(TypeAmbiguity::FileOrDomain);
             }
@@ -328,14 +328,14 @@ impl ListEventBuilder {
         }
 
         self.sheets.push((sheet, take(&mut self.kind)));
-        self.list_labels.add(take(&mut self.pending_labels));
-        self.list_labels.add(take(&mut self.footer).restrictions);
+        self.list_labels.merge(take(&mut self.pending_labels));
+        self.list_labels.merge(take(&mut self.footer).restrictions);
         self.section_labels = ListLabels::default();
         self.is_above_sheet = true;
     }
 
     /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
-    pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
+    pub(super) fn finish_and_serialise(mut self, title: &str) -> (Vec<u8>, ListReport) {
         self.apply_hidden_labels();
         self.mark_and_report_ambiguous_values();
         self.drop_sightings_or_count_undated();
@@ -369,7 +369,7 @@ impl ListEventBuilder {
     /// Returns the labels of the whole list. If every value has a label, the list gets the least restrictive one.
     fn resolve_list_labels(&mut self) -> ListLabels {
         let widest = self.attributes.iter().map(|attribute| attribute.labels.labelled_tlp()).min().flatten();
-        self.list_labels.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
+        self.list_labels.merge(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
         self.list_labels.with_default_pap(self.default_pap)
     }
 
@@ -391,7 +391,7 @@ impl ListEventBuilder {
             if let Some(position) = self.positions.get(key)
                 && let Some(attribute) = self.attributes.get_mut(*position)
             {
-                attribute.labels.add(*labels);
+                attribute.labels.merge(*labels);
             }
         }
     }
@@ -454,7 +454,7 @@ mod tests {
 
     #[test]
     fn a_list_without_values_is_a_valid_event() {
-        let (event, _) = ListEventBuilder::default().finish("empty");
+        let (event, _) = ListEventBuilder::default().finish_and_serialise("empty");
         assert_eq!(crate::formats::misp::intake::check(&event), Ok(1));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::cell::shorten_name;
+use super::cell::sanitise_and_shorten_name;
 use super::decode::{DecodedFile, ListFileKind};
 use super::hint::{mentions_victim_machines, split_words};
 use super::labels::{ListLabels, find_signs_in_prose};
@@ -77,7 +77,7 @@ impl DecodedFileWalker<'_, '_> {
         if !is_plain_file {
             self.apply_path_labels(path);
         }
-        self.apply_metadata_labels(document);
+        self.read_metadata_and_apply_labels(document);
         for sheet in &document.sheets {
             self.read_sheet(document, sheet, name, is_of_victims)?;
         }
@@ -88,7 +88,7 @@ impl DecodedFileWalker<'_, '_> {
     /// Restricts the whole list by the labels in the components of a path.
     fn apply_path_labels(&mut self, path: &str) {
         for component in path.replace('_', " ").split('/') {
-            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_cell(component)).restrictions());
+            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_cell(component)).keep_restrictions());
         }
     }
 
@@ -97,7 +97,7 @@ impl DecodedFileWalker<'_, '_> {
         for child in &document.children {
             let outer = self.reader.event.begin_file();
             self.read_document(child, &child.name, children_are_of_victims).map_err(|mut error| {
-                error.cause = format!("`{}`: {}", shorten_name(&child.name), error.cause);
+                error.cause = format!("`{}`: {}", sanitise_and_shorten_name(&child.name), error.cause);
                 error
             })?;
             self.reader.event.end_file(outer);
@@ -126,12 +126,12 @@ impl DecodedFileWalker<'_, '_> {
         // A list of victims is read under a heading that says so. The restrictions in its real title still apply.
         let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { file_name };
         if is_of_victims {
-            event.apply_list_wide_labels(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
+            event.apply_list_wide_labels(ListLabels::from(signs::in_cell(&title.replace('_', " "))).keep_restrictions());
             title = VICTIMS;
         }
 
         // In a PDF or a mail, a label such as TLP:RED may cover more than the lines below it.
-        self.apply_file_kind(document, sheet);
+        self.prepare_for_pdf_or_mail(document, sheet);
 
         // The closure tells the reader which rows are hidden in the spreadsheet. Those are not shared.
         self.reader.read_sheet(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
@@ -145,14 +145,14 @@ impl DecodedFileWalker<'_, '_> {
     }
 
     /// Prepares the reader for the text of a PDF or a mail, whose labels may cover more than the lines below them.
-    fn apply_file_kind(&mut self, document: &DecodedFile, sheet: &Sheet) {
+    fn prepare_for_pdf_or_mail(&mut self, document: &DecodedFile, sheet: &Sheet) {
         let is_mail = document.kind == ListFileKind::Mail;
         let is_alone = document.children.is_empty() && document.name.is_empty();
 
         // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments
         // anywhere.
         if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
-            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
+            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_text(&sheet.text)).keep_restrictions());
         }
         if is_mail {
             self.reader.event.kind = TextKind::Mail;
@@ -160,7 +160,7 @@ impl DecodedFileWalker<'_, '_> {
     }
 
     /// Applies the labels in a file's margins, properties and comments to the whole list.
-    fn apply_metadata_labels(&mut self, document: &DecodedFile) {
+    fn read_metadata_and_apply_labels(&mut self, document: &DecodedFile) {
         let sheet_names: HashSet<&str> = document.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
         // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
         let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
@@ -223,15 +223,15 @@ fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) ->
         }
         TextLocation::Property(name) => {
             let field = if is_sensitivity_label(name) { "classification" } else { name };
-            ListLabels::from(signs::in_field(field, text)).restrictions()
+            ListLabels::from(signs::in_field(field, text)).keep_restrictions()
         }
         // It is unknown which value a comment refers to, so its restrictions apply to the whole list.
-        TextLocation::Body | TextLocation::Comment => ListLabels::from(signs::in_cell(text)).restrictions(),
+        TextLocation::Body | TextLocation::Comment => ListLabels::from(signs::in_cell(text)).keep_restrictions(),
     };
 
     let is_prose = !matches!(place, TextLocation::Property(_)) || kind == ListFileKind::Records;
     if is_prose {
-        labels.add(ListLabels::from(find_signs_in_prose(text)).restrictions());
+        labels.merge(ListLabels::from(find_signs_in_prose(text)).keep_restrictions());
     }
     labels
 }

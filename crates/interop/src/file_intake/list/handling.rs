@@ -22,7 +22,7 @@ const UNLIMITED: &str = "all alle anyone everyone frei na norestriction norestri
 const VERDICTS: &str = "adware apt botnet loader rat spyware stealer suspicious trojan worm";
 
 /// Whether a header is about handling although [`signs::field_kind`] does not know it.
-pub(super) fn is_header(words: &[String]) -> bool {
+pub(super) fn is_handling_header(words: &[String]) -> bool {
     let is_qualified = matches!(words, [first, second]
         if has_word(QUALIFIERS, second) && signs::field_kind(first) == Some(FieldKind::Handling));
     is_qualified || !words.is_empty() && has_word(HEADERS, &words.concat())
@@ -36,7 +36,7 @@ pub(super) fn may_classify_threats(header: &[String]) -> bool {
 /// Whether a cell names a kind of threat. `C2` is also a level of confidentiality.
 pub(super) fn names_threat_kind(cell: &str) -> bool {
     let words = split_words(cell);
-    let is_verdict = || has_any_word(&words, VERDICTS) || hint::has_hostile_word(&words) || hint::is_benign(&words);
+    let is_verdict = || has_any_word(&words, VERDICTS) || hint::has_hostile_word(&words) || hint::states_benign_verdict(&words);
     let is_category =
         || category::parse_host_role(cell).is_some_and(|it| it != crate::values::classification::HostRole::Unknown);
     words.len() <= 3 && words != ["c2"] && !super::prose::has_restriction_word(cell) && (is_category() || is_verdict())
@@ -50,7 +50,7 @@ pub(super) fn find_signs_in_cell(header: &str, cell: &str) -> RestrictionSigns {
         _ if found.tlp.max(found.suspected) >= Some(Tlp::Amber) => true,
         Some(FieldKind::Pap) => true,
         // Extra words beside a colour, as in `Green (AT only)`, may be a further restriction.
-        _ if !found.is_empty() => signs::remove_sign_words(cell)
+        _ if !found.is_empty() => signs::remove_restriction_and_filler_words(cell)
             .split_whitespace()
             .all(|word| word.eq_ignore_ascii_case("community") || has_word(UNLIMITED, &word.to_lowercase())),
         Some(FieldKind::Tlp) => cell.contains(|c: char| c.is_ascii_alphabetic()),
@@ -74,7 +74,7 @@ pub(super) fn find_signs_in_line(key: &str, value: &str) -> Option<RestrictionSi
     let is_field = words.len() == 1
         && !has_any_word(&words, "distribution visibility")
         && signs::field_kind(key) == Some(FieldKind::Handling);
-    if !is_field && !is_header(&words) {
+    if !is_field && !is_handling_header(&words) {
         return None;
     }
     Some(RestrictionSigns { suspected: find_signs_in_cell(key, value).suspected, ..RestrictionSigns::default() })

@@ -2,7 +2,7 @@
 
 use unicode_normalization::UnicodeNormalization;
 
-use crate::formats::misp::known_type;
+use crate::formats::misp::find_known_type_name;
 
 /// Only this much of a text is examined.
 const NAME_BYTES_MAX: usize = 300;
@@ -115,11 +115,11 @@ const COMPOUNDS: [&str; 22] = [
 
 /// Splits a name into lower-case words: `FileHash-SHA256` has three.
 pub(super) fn split_words(text: &str) -> Vec<String> {
-    join_compounds(&separate_words(text))
+    split_and_join_compounds(&lowercase_and_separate_words(text))
 }
 
 /// Converts a name to lower case, with spaces for its punctuation and at its camel-case boundaries.
-fn separate_words(text: &str) -> String {
+fn lowercase_and_separate_words(text: &str) -> String {
     let mut spaced = String::new();
     let mut lowercase_run = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
@@ -134,7 +134,7 @@ fn separate_words(text: &str) -> String {
 }
 
 /// Splits at spaces, but joins terms of several words. "Import hash" and "C&C" get their usual short forms.
-fn join_compounds(spaced: &str) -> Vec<String> {
+fn split_and_join_compounds(spaced: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     for word in spaced.split_whitespace() {
         match words.last_mut() {
@@ -193,7 +193,7 @@ pub(super) fn mentions_victim_machines(words: &[String]) -> bool {
 }
 
 /// Whether a verdict, a remark or a heading calls its values harmless.
-pub(super) fn is_benign(words: &[String]) -> bool {
+pub(super) fn states_benign_verdict(words: &[String]) -> bool {
     let verdict =
         words.iter().position(|word| has_word(BENIGN, word) || words.len() == 1 && has_word(BENIGN_ALONE, word));
     verdict.is_some_and(|at| {
@@ -243,7 +243,7 @@ impl TypeHint {
     pub(super) fn from_type_name(text: &str) -> Option<Self> {
         let words = split_words(text);
         let lowercase = text.trim().to_lowercase();
-        Some(match known_type(&lowercase) {
+        Some(match find_known_type_name(&lowercase) {
             Some("link") => Self::Reference,
             // Common types are read as words: in a list, `email` means the attacker's address, unlike MISP's type `email`.
             Some("domain" | "hostname" | "url" | "email" | "filename" | "md5" | "sha1" | "sha256" | "sha512")
@@ -262,7 +262,7 @@ impl TypeHint {
         matches!(self, Self::Address | Self::Host | Self::Url | Self::Mailbox | Self::Type("ip-src" | "ip-dst"))
     }
 
-    pub(super) const fn describe(self) -> &'static str {
+    pub(super) const fn type_name(self) -> &'static str {
         match self {
             Self::Any => "indicator",
             Self::Address => "ip",

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde::Serialize;
 
-use super::cell::shorten_name;
+use super::cell::sanitise_and_shorten_name;
 use crate::formats::extract::{CodePage, LegacyText};
 use crate::formats::signs::{self, RestrictionSigns};
 
@@ -34,7 +34,7 @@ impl ListLabels {
         self == Self::default()
     }
 
-    pub(super) fn add(&mut self, other: impl Into<Self>) {
+    pub(super) fn merge(&mut self, other: impl Into<Self>) {
         let other = other.into();
         self.signs = self.signs.and(other.signs);
         self.distribution = self.distribution.into_iter().chain(other.distribution).min();
@@ -46,7 +46,7 @@ impl ListLabels {
     }
 
     /// Keeps only the restrictions, for values to which the labels may or may not apply.
-    pub(super) fn restrictions(self) -> Self {
+    pub(super) fn keep_restrictions(self) -> Self {
         let tlp = self.signs.tlp.filter(|tlp| *tlp > Tlp::Clear);
         let pap = self.signs.pap.filter(|pap| matches!(pap, Pap::Amber | Pap::Red));
         Self { signs: RestrictionSigns { label: None, tlp, pap, ..self.signs }, ..self }
@@ -58,7 +58,7 @@ impl ListLabels {
     }
 
     /// Keeps only the explicit TLP and PAP labels, which permit sharing and use.
-    pub(super) fn permissions(self) -> Self {
+    pub(super) fn keep_explicit_labels(self) -> Self {
         RestrictionSigns {
             label: self.labelled_tlp(),
             tlp: self.labelled_tlp(),
@@ -120,17 +120,17 @@ pub(crate) fn find_sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: Code
         let is_header = signs::field_kind(&text).is_some();
         others.into_iter().find(|other| level(other) > known || !is_header && signs::field_kind(other).is_some())
     })?;
-    Some(format!("in a code page other than {chosen} it says `{}`", shorten_name(reading.trim())))
+    Some(format!("in a code page other than {chosen} it says `{}`", sanitise_and_shorten_name(reading.trim())))
 }
 
 /// The restrictions in the prose around a list, where "confidential" counts even in the middle of a sentence.
 pub(super) fn find_signs_in_prose(text: &str) -> RestrictionSigns {
-    signs::find_in_list_lines(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
+    signs::find_signs_in_list_lines(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
 }
 
 /// Keeps only the restrictions, and drops any label.
 pub(super) fn keep_only_restrictions(signs: RestrictionSigns) -> RestrictionSigns {
-    RestrictionSigns { is_about_document: signs.is_about_document, ..ListLabels::from(signs).restrictions().signs }
+    RestrictionSigns { is_about_document: signs.is_about_document, ..ListLabels::from(signs).keep_restrictions().signs }
 }
 
 /// The restrictions in a remark or cell. A bare colour counts as a TLP level, as in `C2, red` or `C2 RED`.
@@ -142,5 +142,5 @@ pub(super) fn find_signs_in_remark(text: &str) -> RestrictionSigns {
     let colours = parts.map(str::trim).filter(|part| part.len() < text.len()).filter(is_bare);
     colours
         .map(|part| keep_only_restrictions(signs::in_cell(part)))
-        .fold(signs::find_in_list_cell(text), RestrictionSigns::and)
+        .fold(signs::find_signs_in_list_cell(text), RestrictionSigns::and)
 }

@@ -43,7 +43,7 @@ pub(super) fn normalise_spacing(text: &str) -> Cow<'_, str> {
 /// Extracts the values of a line, unless it is prose. `hint` comes from the heading.
 pub(super) fn parse_row(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     let line = normalise_spacing(strip_bullet(line));
-    if let Some(row) = parse_ad_block_rule(&line) {
+    if let Some(row) = parse_adblock_or_dnsmasq_rule(&line) {
         return Some(row);
     }
     if is_ad_block_rule(&line) {
@@ -82,7 +82,7 @@ fn complete_row(
     }
 
     for remark in [inline_remark.trim(), trailing_remark.trim()].into_iter().filter(|remark| !remark.is_empty()) {
-        interpret_remark(&mut row, remark);
+        apply_remark_to_row(&mut row, remark);
         if shares_remarks {
             add_shared_remark(&mut row, remark);
         } else {
@@ -106,8 +106,8 @@ fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue
     remarks.join(" - ")
 }
 
-fn interpret_remark(row: &mut ParsedRow, remark: &str) {
-    apply_description(row, remark);
+fn apply_remark_to_row(row: &mut ParsedRow, remark: &str) {
+    reclassify_values_by_remark(row, remark);
     row.date = row.date.or_else(|| date::parse_leading_date(remark));
     if row.entries.iter().any(ListValue::is_address) && category::is_victim_category(strip_brackets(remark)) {
         row.mark_as_victims();
@@ -130,9 +130,9 @@ fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
 }
 
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
-pub(super) fn apply_description(row: &mut ParsedRow, remark: &str) {
+pub(super) fn reclassify_values_by_remark(row: &mut ParsedRow, remark: &str) {
     let words = split_words(remark);
-    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&split_words(&remove_dotted_names(remark)));
+    row.is_benign |= hint::states_benign_verdict(&words) && hint::states_benign_verdict(&split_words(&remove_dotted_names(remark)));
 
     // Only a short remark states a role or a type.
     if words.len() > ROLE_WORDS_MAX {
@@ -172,7 +172,7 @@ pub(super) fn is_ad_block_rule(line: &str) -> bool {
 }
 
 /// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
-fn parse_ad_block_rule(line: &str) -> Option<ParsedRow> {
+fn parse_adblock_or_dnsmasq_rule(line: &str) -> Option<ParsedRow> {
     let exception = line.strip_prefix("@@");
     let pattern = exception.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
     let is_dnsmasq = line.starts_with('a');
@@ -264,11 +264,11 @@ impl Prefix<'_> {
 
     /// Records the restrictions and the verdict that the prefix states.
     fn annotate_row(self, words: &[String], row: &mut ParsedRow) {
-        row.signs = signs::find_in_list_cell(self.text);
+        row.signs = signs::find_signs_in_list_cell(self.text);
         if prose::remark_needs_review(self.text) {
             row.unread.push(self.text.to_owned());
         }
-        row.is_benign = hint::is_benign(words);
+        row.is_benign = hint::states_benign_verdict(words);
     }
 }
 

@@ -131,7 +131,7 @@ fn finish_list(
 ) -> Result<ImportedList, IntakeError> {
     let ListReader { event, other_lines, .. } = reader;
     let has_evident_value = event.has_unambiguous_indicator();
-    let (event, report) = event.finish(title);
+    let (event, report) = event.finish_and_serialise(title);
 
     // The encoding matters only for text that is shared. The title is not from the file.
     let non_ascii = |bytes: &[u8]| bytes.iter().filter(|byte| !byte.is_ascii()).count();

@@ -85,7 +85,7 @@ pub(super) fn remark_needs_review(text: &str) -> bool {
     text.contains(' ')
         && text.contains(char::is_lowercase)
         && (has_restriction_word(text) || is_sentence(text))
-        && !hint::is_benign(&split_words(text))
+        && !hint::states_benign_verdict(&split_words(text))
 }
 
 /// Whether a line without indicators needs no review: a title, heading, label or greeting. `name` is the file's name.
@@ -125,7 +125,7 @@ fn is_harmless_heading(phrase: &str, has_topic: bool) -> bool {
     // Strip words such as "secret" only if they were recognised as a restriction hint.
     let has_sign = !signs::in_cell(phrase).is_empty();
     let has_other_script = phrase.chars().any(|c| c > '\u{52f}' && c.is_alphabetic() || c == '\u{fffd}');
-    let text = if has_sign { signs::remove_sign_words(phrase) } else { phrase.to_owned() };
+    let text = if has_sign { signs::remove_restriction_and_filler_words(phrase) } else { phrase.to_owned() };
     if has_other_script || has_restriction_word(&text) {
         return false;
     }

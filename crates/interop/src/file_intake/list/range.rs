@@ -13,17 +13,17 @@ const ADDRESS_BYTES_MAX: usize = 64;
 const DASHES: [char; 3] = ['-', '–', '—'];
 
 /// Parses a range at the start of `words`, and returns it with the number of words consumed.
-pub(super) fn parse_words(words: &[&str], hint: TypeHint) -> Option<(Vec<ListValue>, usize)> {
+pub(super) fn parse_leading_range(words: &[&str], hint: TypeHint) -> Option<(Vec<ListValue>, usize)> {
     let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
     if let Some((from, to)) = first.split_once(DASHES) {
         return Some((to_list_values(parse_range_bounds(from, to)?, hint), 1));
     }
     if let Some((network, mask)) = first.split_once('/') {
-        let networks = network_from_mask(parse_address(network)?, parse_address(mask)?)?;
+        let networks = network_from_mask(parse_non_sink_address(network)?, parse_non_sink_address(mask)?)?;
         return Some((to_list_values(networks, hint), 1));
     }
 
-    let from = parse_address(first)?;
+    let from = parse_non_sink_address(first)?;
     if let Some((networks, taken)) = parse_spaced_range(from, words) {
         return Some((to_list_values(networks, hint), taken));
     }
@@ -34,16 +34,16 @@ pub(super) fn parse_words(words: &[&str], hint: TypeHint) -> Option<(Vec<ListVal
 
 /// Parses the two sides of `192.0.2.1-192.0.2.9` or `192.0.2.1-9`.
 fn parse_range_bounds(from: &str, to: &str) -> Option<Vec<IpNet>> {
-    let from = parse_address(from)?;
-    let to = parse_address(to).or_else(|| replace_last_octet(from, to))?;
-    networks_between(from, to)
+    let from = parse_non_sink_address(from)?;
+    let to = parse_non_sink_address(to).or_else(|| replace_last_octet(from, to))?;
+    split_range_into_networks(from, to)
 }
 
 /// Parses a range of several words, of which the first is `from`. Returns it with the number of words consumed.
 fn parse_spaced_range(from: IpAddr, words: &[&str]) -> Option<(Vec<IpNet>, usize)> {
     match words {
-        [_, "-" | "–" | "—" | "to", to, ..] => Some((networks_of_plausible_range(from, parse_address(to)?)?, 3)),
-        [_, second, ..] => Some((network_from_pair(from, parse_address(second)?)?, 2)),
+        [_, "-" | "–" | "—" | "to", to, ..] => Some((split_range_if_plausible(from, parse_non_sink_address(to)?)?, 3)),
+        [_, second, ..] => Some((network_from_pair(from, parse_non_sink_address(second)?)?, 2)),
         _ => None,
     }
 }
@@ -53,22 +53,22 @@ fn has_zero_padded_octet(word: &str) -> bool {
 }
 
 /// The range in two cells.
-pub(super) fn parse_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<ListValue>> {
-    let from = parse_address(from)?;
-    let to = parse_address(to)?;
-    Some(to_list_values(network_from_mask(from, to).or_else(|| networks_between(from, to))?, hint))
+pub(super) fn parse_range_in_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<ListValue>> {
+    let from = parse_non_sink_address(from)?;
+    let to = parse_non_sink_address(to)?;
+    Some(to_list_values(network_from_mask(from, to).or_else(|| split_range_into_networks(from, to))?, hint))
 }
 
 /// Whether two cells without a header are one network.
 pub(super) fn cells_form_one_network(from: &str, to: &str) -> bool {
-    parse_address(from).zip(parse_address(to)).and_then(|(from, to)| network_from_pair(from, to)).is_some()
+    parse_non_sink_address(from).zip(parse_non_sink_address(to)).and_then(|(from, to)| network_from_pair(from, to)).is_some()
 }
 
 fn to_list_values(networks: Vec<IpNet>, hint: TypeHint) -> Vec<ListValue> {
     networks.iter().filter_map(|network| ListValue::from_word(&network.to_string(), hint)).collect()
 }
 
-fn parse_address(word: &str) -> Option<IpAddr> {
+fn parse_non_sink_address(word: &str) -> Option<IpAddr> {
     let word = clean_and_refang(Some(strip_surrounding_marks(word)).filter(|word| word.len() <= ADDRESS_BYTES_MAX)?);
     word.parse().ok().or_else(|| parse_zero_padded(&word).map(IpAddr::V4)).filter(|address| {
         // `255.255.255.255` is a mask too.
@@ -89,7 +89,7 @@ fn replace_last_octet(from: IpAddr, last: &str) -> Option<IpAddr> {
     Some(IpAddr::from([a, b, c, last.parse().ok()?]))
 }
 
-fn networks_between(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
+fn split_range_into_networks(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
     let networks: IpSubnets = match (from, to) {
         _ if from > to => return None,
         (IpAddr::V4(from), IpAddr::V4(to)) => Ipv4Subnets::new(from, to, 0).into(),
@@ -100,7 +100,7 @@ fn networks_between(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
 }
 
 /// Reads `a - b` as a range if it stays within one /24 or runs from `.0` to `.255`. Otherwise it may be a connection.
-fn networks_of_plausible_range(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
+fn split_range_if_plausible(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
     let is_range = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
             let from = from.to_bits();
@@ -109,13 +109,13 @@ fn networks_of_plausible_range(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
         }
         _ => IpNet::new(from, 64).is_ok_and(|network| network.contains(&to)),
     };
-    if is_range { networks_between(from, to) } else { None }
+    if is_range { split_range_into_networks(from, to) } else { None }
 }
 
 /// An address and a mask, or the first and last address of one network.
 fn network_from_pair(from: IpAddr, second: IpAddr) -> Option<Vec<IpNet>> {
     network_from_mask(from, second)
-        .or_else(|| networks_between(from, second).filter(|networks| networks.len() == 1 && from != second))
+        .or_else(|| split_range_into_networks(from, second).filter(|networks| networks.len() == 1 && from != second))
 }
 
 fn network_from_mask(network: IpAddr, mask: IpAddr) -> Option<Vec<IpNet>> {

@@ -86,7 +86,7 @@ impl<'c> ListReader<'c> {
     ) -> Result<(), IntakeError> {
         let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
         self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines_error)?;
-        let signs_by_line = signs::find_in_list_lines(text);
+        let signs_by_line = signs::find_signs_in_list_lines(text);
         self.begin_sheet(name);
 
         // A row with a quoted cell can take several lines.
@@ -145,7 +145,7 @@ impl<'c> ListReader<'c> {
     /// Reads a line that stands alone or begins a table, and returns the number of lines consumed.
     fn read_line_outside_table(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
         let is_comment = is_comment(cursor.line);
-        let row = if is_comment { None } else { line::parse_row(cursor.line, self.choose_type_hint()) };
+        let row = if is_comment { None } else { line::parse_row(cursor.line, self.choose_hint_and_mark_used()) };
 
         let may_be_table = !line::is_ad_block_rule(cursor.line);
         // IntelMQ's `feed.name` looks like a domain.
@@ -153,7 +153,7 @@ impl<'c> ListReader<'c> {
         if may_be_table && may_be_header && self.begin_table_if_header(cursor, true)? {
             return Ok(1);
         }
-        if may_be_table && !is_comment && self.begin_table_without_header(cursor)? {
+        if may_be_table && !is_comment && self.try_begin_headerless_table(cursor)? {
             return self.read_table_row(cursor);
         }
 
@@ -191,7 +191,7 @@ impl<'c> ListReader<'c> {
         self.event.add_row(self.event.report.line_location(cursor.number), row)
     }
 
-    fn choose_type_hint(&mut self) -> TypeHint {
+    fn choose_hint_and_mark_used(&mut self) -> TypeHint {
         let choice =
             self.choices.iter().enumerate().rfind(|(_, choice)| self.table.is_none() && choice.matches_column(1, ""));
         match choice.map(|(at, choice)| (at, choice.meaning)) {
@@ -225,7 +225,7 @@ impl<'c> ListReader<'c> {
     fn read_text_line(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
         let line = TextLine::parse(cursor.line, cursor.signs);
         let follows_value = matches!(self.previous, PreviousLine::Value | PreviousLine::Field);
-        let outcome = self.interpret_text_line(&line);
+        let outcome = self.update_section_and_classify_line(&line);
 
         // A date at the start of a sentence refers to some event and not to the list, unless the sentence is the title.
         if let Some(time) = line.date
@@ -233,8 +233,8 @@ impl<'c> ListReader<'c> {
         {
             self.event.apply_date_line(time, follows_value);
         }
-        self.update_text_kind(cursor, &line, outcome);
-        self.apply_line_labels(cursor, line.signs, self.infer_label_scope(cursor, line.text, line.signs), outcome);
+        self.update_text_kind_and_signature(cursor, &line, outcome);
+        self.apply_labels_and_record_outcome(cursor, line.signs, self.infer_label_scope(cursor, line.text, line.signs), outcome);
 
         self.is_interrupted |= self.is_table_interrupted_by(cursor, &line);
         self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
@@ -255,14 +255,14 @@ impl<'c> ListReader<'c> {
         if line.signs.victim && signs::names_victim(key) {
             self.section.begin_victim_section();
             self.event.add_victims(parse_victims(value))?;
-        } else if follows_value && hint::is_benign(&split_words(value)) {
+        } else if follows_value && hint::states_benign_verdict(&split_words(value)) {
             self.event.mark_last_digest_benign();
         }
         Ok(())
     }
 
     /// Applies a line to the current section as a heading or as prose, and decides whether it is understood.
-    fn interpret_text_line(&mut self, line: &TextLine<'_>) -> LineOutcome {
+    fn update_section_and_classify_line(&mut self, line: &TextLine<'_>) -> LineOutcome {
         let is_hosts_entry = line::is_hosts_file_line(line.text);
         let mut is_recognised = is_hosts_entry;
         if !line.is_title {
@@ -284,7 +284,7 @@ impl<'c> ListReader<'c> {
     }
 
     /// Notices that the values stand in a mail or among prose.
-    fn update_text_kind(&mut self, cursor: LineCursor<'_>, line: &TextLine<'_>, outcome: LineOutcome) {
+    fn update_text_kind_and_signature(&mut self, cursor: LineCursor<'_>, line: &TextLine<'_>, outcome: LineOutcome) {
         if prose::is_closing(line.text) {
             self.begin_signature();
         } else if prose::is_greeting(line.text) {
@@ -353,11 +353,11 @@ impl<'c> ListReader<'c> {
         if self.classify_text(cursor.line, signs) == LineOutcome::NotUnderstood {
             self.event.report.record_cell_and_warn(self.event.report.line_location(cursor.number), cursor.line);
         }
-        self.apply_line_labels(cursor, keep_only_restrictions(signs), LabelScope::List, LineOutcome::Hidden);
+        self.apply_labels_and_record_outcome(cursor, keep_only_restrictions(signs), LabelScope::List, LineOutcome::Hidden);
         Ok(())
     }
 
-    fn apply_line_labels(
+    fn apply_labels_and_record_outcome(
         &mut self,
         cursor: LineCursor<'_>,
         signs: RestrictionSigns,

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::cell::{NAME_CHARS_MAX, shorten_name};
+use super::cell::{NAME_CHARS_MAX, sanitise_and_shorten_name};
 use super::labels::ListLabels;
 use super::layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 use super::prose;
@@ -48,7 +48,7 @@ pub(super) struct ListReport {
 }
 
 /// Truncates text and escapes control and bidirectional characters, keeping letters of any script.
-fn escape_for_display(text: &str, chars_max: usize) -> String {
+fn truncate_and_escape(text: &str, chars_max: usize) -> String {
     let mut shown = String::new();
     let mut chars = text.trim().chars();
     for c in chars.by_ref().take(chars_max) {
@@ -65,7 +65,7 @@ fn escape_for_display(text: &str, chars_max: usize) -> String {
 
 impl ListReport {
     pub(super) fn begin_sheet(&mut self, name: &str) {
-        self.sheets.push(shorten_name(name));
+        self.sheets.push(sanitise_and_shorten_name(name));
     }
 
     pub(super) fn line_location(&self, number: usize) -> LineLocation {
@@ -126,7 +126,7 @@ impl ListReport {
         }
         if self.unread.len() < UNREAD_LINES_MAX {
             self.known_unread.insert(text.to_owned());
-            self.unread.push(UnreadLine { place, text: escape_for_display(text, UNREAD_CHARS_MAX) });
+            self.unread.push(UnreadLine { place, text: truncate_and_escape(text, UNREAD_CHARS_MAX) });
         } else {
             self.unread_omitted += 1;
         }
@@ -139,7 +139,7 @@ impl ListReport {
 
     fn add_quoting_note(&mut self, kind: NoteKind, place: &str, what: &str, quote: &str) {
         if let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) {
-            notes.push(format!("{place} {what}: `{}`", escape_for_display(quote, QUOTED_CHARS_MAX)));
+            notes.push(format!("{place} {what}: `{}`", truncate_and_escape(quote, QUOTED_CHARS_MAX)));
         }
     }
 
@@ -164,7 +164,7 @@ impl ListReport {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";
         let name = |column: &ColumnUse| match column.name.as_str() {
             "" => format!("number {}", column.number),
-            name => format!("`{}`", escape_for_display(name, NAME_CHARS_MAX)),
+            name => format!("`{}`", truncate_and_escape(name, NAME_CHARS_MAX)),
         };
         let names = self.columns.iter().filter(is_unknown).map(name).collect::<Vec<_>>().join(", ");
         (!names.is_empty()).then(|| format!("columns that are not shared: {names}"))

@@ -94,7 +94,7 @@ impl<'r> RowReader<'r> {
     pub(super) fn read_cells(mut self) -> TableRow {
         for (index, cell) in filled_cells(self.columns, self.cells) {
             self.apply_cell_restrictions(index, cell);
-            self.read_content(index, cell);
+            self.read_cell_by_column_meaning(index, cell);
             if cell.contains("misp:should-not-sync") {
                 self.row.distribution = Some(0);
             }
@@ -110,7 +110,7 @@ impl<'r> RowReader<'r> {
     fn apply_remarks(&mut self) {
         for remark in &self.remarks {
             if remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']) {
-                line::apply_description(&mut self.row, remark);
+                line::reclassify_values_by_remark(&mut self.row, remark);
             }
         }
     }
@@ -167,7 +167,7 @@ impl<'r> RowReader<'r> {
         if is_understood { RestrictionSigns::default() } else { signs }
     }
 
-    fn read_content(&mut self, index: usize, cell: &str) {
+    fn read_cell_by_column_meaning(&mut self, index: usize, cell: &str) {
         use ColumnMeaning::{Category, Date, FirstSeen, Ignore, Label, LastSeen, Type, ValidUntil};
         let Some(column) = self.columns.get(index) else { return self.add_short_remark(cell) };
 
@@ -262,7 +262,7 @@ impl<'r> RowReader<'r> {
             (None, _) if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.to_owned()),
             (time, ColumnMeaning::Date) => row.date = row.date.max(time),
             (time, ColumnMeaning::FirstSeen) => row.first_seen = time,
-            (time, ColumnMeaning::ValidUntil) => row.valid_until = time.map(|time| date::end_of_period(cell, time)),
+            (time, ColumnMeaning::ValidUntil) => row.valid_until = time.map(|time| date::extend_date_to_day_end(cell, time)),
             (time, _) => row.last_seen = row.last_seen.into_iter().chain(time).min(),
         }
     }
@@ -355,7 +355,7 @@ fn parse_values(
 
     // An address range can span this cell and the next.
     if let Some(end) = range_end {
-        return (range::parse_cells(cell, end, hint).unwrap_or_default(), String::new());
+        return (range::parse_range_in_cells(cell, end, hint).unwrap_or_default(), String::new());
     }
 
     let text = line::normalise_spacing(cell);

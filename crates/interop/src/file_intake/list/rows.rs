@@ -71,7 +71,7 @@ fn read_rows_below(header: &Row, lines: &[&str], separator: char) -> Result<Vec<
         let record = Separator::Character(separator).parse_record(rest, line, width)?;
         lines_read += record.lines;
 
-        let cells = fit_cells_to_header(&record.cells, width, line)?;
+        let cells = unescape_and_fit_cells(&record.cells, width, line)?;
         if cells.iter().any(|cell| !cell.is_empty()) {
             rows.push(Row { line, cells });
         }
@@ -80,7 +80,7 @@ fn read_rows_below(header: &Row, lines: &[&str], separator: char) -> Result<Vec<
 }
 
 /// Unescapes a row's cells, and refuses more than `width`. Empty cells that a spreadsheet has appended do not count.
-fn fit_cells_to_header(cells: &[String], width: usize, line: usize) -> Result<Vec<String>, IntakeError> {
+fn unescape_and_fit_cells(cells: &[String], width: usize, line: usize) -> Result<Vec<String>, IntakeError> {
     let mut cells: Vec<String> = cells.iter().map(|cell| unguard(cell)).collect();
     while cells.len() > width && cells.pop_if(|cell| cell.is_empty()).is_some() {}
 

@@ -77,7 +77,7 @@ impl SectionContext {
         }
 
         // A heading can end one section of victims, and begin another.
-        self.end_victim_section_at(&words, topic, depth);
+        self.end_victim_section_unless_subheading(&words, topic, depth);
         let names_victims = self.is_victim_heading(line, &words);
         if names_victims {
             self.victims = Some(VictimHeading { depth, has_subheadings: None });
@@ -98,12 +98,12 @@ impl SectionContext {
         let stays_benign = self.is_benign && is_subheading && !hint::has_hostile_word(words);
         let stays_of_attackers = self.is_of_attackers && is_subheading && named_type.is_some();
 
-        self.is_benign = stays_benign || hint::is_benign(words);
+        self.is_benign = stays_benign || hint::states_benign_verdict(words);
         self.is_of_attackers = stays_of_attackers || category::is_attacker_heading(words);
     }
 
     /// Ends a section of victims at a heading about the attacker, or at one that is not its subheading.
-    fn end_victim_section_at(&mut self, words: &[String], topic: Option<TypeHint>, depth: usize) {
+    fn end_victim_section_unless_subheading(&mut self, words: &[String], topic: Option<TypeHint>, depth: usize) {
         let Some(victims) = &mut self.victims else { return };
         let has_subheadings = *victims.has_subheadings.get_or_insert(true);
         let is_peer = depth > 1 && depth <= victims.depth;

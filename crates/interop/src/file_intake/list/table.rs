@@ -52,7 +52,7 @@ fn sample_rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Ite
 /// The restriction hints in cells that may be one sentence, split at its commas.
 fn find_signs_in_split_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
     cells.fold(RestrictionSigns::default(), |all, cell| {
-        let suspected = signs::find_in_list_cell(cell).suspected;
+        let suspected = signs::find_signs_in_list_cell(cell).suspected;
         all.and(signs::in_text(cell)).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
     })
 }
@@ -62,7 +62,7 @@ fn has_value_cell(row: &[String]) -> bool {
 }
 
 /// Whether one of the first three rows has a value.
-fn begins_with_value_rows(lines: &[&str], separator: Separator) -> bool {
+fn has_value_in_first_rows(lines: &[&str], separator: Separator) -> bool {
     sample_rows(lines, separator).take(3).any(|row| has_value_cell(&row))
 }
 
@@ -103,7 +103,7 @@ impl Header {
         let candidate = HeaderCandidate::parse(text, below, separator, is_commented)?;
 
         // A sentence such as "During the infection, victims are asked for their password." is not a header.
-        if is_sentence(text) && separator != Separator::Bars && !begins_with_value_rows(below, separator) {
+        if is_sentence(text) && separator != Separator::Bars && !has_value_in_first_rows(below, separator) {
             return None;
         }
 
@@ -122,7 +122,7 @@ impl Header {
     }
 
     /// Restriction hints for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
-    pub(super) fn restriction_signs(&self) -> RestrictionSigns {
+    pub(super) fn find_restriction_signs(&self) -> RestrictionSigns {
         let is_field = |cell: &&String| {
             matches!(ColumnMeaning::from_header(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
         };
@@ -185,7 +185,7 @@ impl<'l> HeaderCandidate<'l> {
 }
 
 /// Splits a line that could be the first row of a table without a header.
-fn split_first_row(line: &str, separator: Separator) -> Option<Vec<String>> {
+fn split_if_data_row(line: &str, separator: Separator) -> Option<Vec<String>> {
     if separator == Separator::Spaces || !separator.can_split(line) {
         return None;
     }
@@ -229,7 +229,7 @@ impl Table {
         let (first, _) = line::split_trailing_remark(first);
 
         for separator in SEPARATORS {
-            let Some(cells) = split_first_row(first, separator) else { continue };
+            let Some(cells) = split_if_data_row(first, separator) else { continue };
             let Some(sample) = sample_if_mostly_separated(lines, separator) else { continue };
 
             // The first separator that fits decides.
@@ -263,16 +263,16 @@ impl Table {
     }
 
     /// The restrictions that a row without values imposes on other rows. The TLP cell of a mistyped indicator is ignored.
-    pub(super) fn heading_signs(&self, cells: &[String]) -> RestrictionSigns {
+    pub(super) fn find_heading_restrictions(&self, cells: &[String]) -> RestrictionSigns {
         let filled: Vec<(usize, &String)> = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()).collect();
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
         let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
         match filled.as_slice() {
-            [(_, cell)] => signs::find_in_list_cell(cell),
+            [(_, cell)] => signs::find_signs_in_list_cell(cell),
             [(_, key), (at, value)] if is_words || !is_label(*at) => {
                 let is_field = signs::field_kind(key).is_some();
-                let pair = if is_field { signs::in_field(key, value) } else { signs::find_in_list_cell(key) };
-                pair.and(signs::find_in_list_cell(value))
+                let pair = if is_field { signs::in_field(key, value) } else { signs::find_signs_in_list_cell(key) };
+                pair.and(signs::find_signs_in_list_cell(value))
                     .and(handling::find_signs_in_line(key, value).unwrap_or_default())
             }
             _ => {

@@ -14,7 +14,7 @@ use super::message::Message;
 use super::schema::AlertSchema;
 use super::validate::FieldErrors;
 use crate::formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_object,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, Step, UnitSpec};
@@ -73,7 +73,7 @@ impl Format for AlertFormat {
 
     fn normalise(&self, text: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let hint = "`cresset alert send` writes a valid alert";
-        let alert = parse_local_document(&text, Alert::faults)
+        let alert = parse_and_validate_document(&text, Alert::faults)
             .map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
         // Publishing from a file would skip the checks that an early warning needs before it goes to external addresses.
         if alert.warns_of.is_some() {
@@ -84,7 +84,7 @@ impl Format for AlertFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        let alert = parse_local_document(native, Alert::faults).map_err(|_| invalid_document_error("alert"))?;
+        let alert = parse_and_validate_document(native, Alert::faults).map_err(|_| invalid_document_error("alert"))?;
         let handling = HandlingRules { exercise: alert.exercise, ..HandlingRules::new(alert.tlp) };
         split_into_units(native, ALERT_MEDIA_TYPE, (&alert.id, alert.version), handling)
     }
@@ -121,7 +121,7 @@ impl Format for MessageFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        let message = parse_local_document(native, Message::faults).map_err(|_| invalid_document_error("message"))?;
+        let message = parse_and_validate_document(native, Message::faults).map_err(|_| invalid_document_error("message"))?;
         let handling = HandlingRules { exercise: message.exercise, ..HandlingRules::new(message.tlp) };
         split_into_units(native, MESSAGE_MEDIA_TYPE, (&message.id, 1), handling)
     }
@@ -144,7 +144,7 @@ fn invalid_document_error(format: &'static str) -> ParseError {
 }
 
 /// Parses a locally written document. Unknown fields are rejected, because they would be shared unchecked.
-fn parse_local_document<T: Serialize + DeserializeOwned>(
+fn parse_and_validate_document<T: Serialize + DeserializeOwned>(
     native: &[u8],
     faults: fn(&T) -> FieldErrors,
 ) -> Result<T, FieldErrors> {
@@ -194,7 +194,7 @@ fn split_into_units(
         })
     })?;
 
-    let object = new_object(media_type, uuid, ObjectVersion(version), marking, units, native);
+    let object = new_intelligence_object(media_type, uuid, ObjectVersion(version), marking, units, native);
     Ok(vec![ParsedObject { object, warnings: Vec::new() }])
 }
 

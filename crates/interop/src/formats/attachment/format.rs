@@ -12,7 +12,7 @@ use super::key::{ContentKey, without_key};
 use super::manifest::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use super::schema::{ABOUT, AttachmentSchema, FILE_NAME};
 use crate::formats::format::{
-    Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_object,
+    Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, DerivedUnit, Step, UnitSpec};
@@ -74,7 +74,7 @@ impl Format for AttachmentFormat {
 
         let is_telemetry = manifest.description.kind.is_telemetry();
         let kind = if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence };
-        let object = new_object(ATTACHMENT_MEDIA_TYPE, manifest.id, VERSION, marking, units, native);
+        let object = new_intelligence_object(ATTACHMENT_MEDIA_TYPE, manifest.id, VERSION, marking, units, native);
         Ok(vec![ParsedObject { object: CtiObject { kind, ..object }, warnings: vec![Warning::ContentNotInspected] }])
     }
 

@@ -198,7 +198,7 @@ impl GuardIndex {
     }
 
     /// Finds a value that is neither a name nor a network.
-    pub(super) fn find_other_value(&self, value: &Observable) -> Option<BenignReason> {
+    pub(super) fn find_exact_value(&self, value: &Observable) -> Option<BenignReason> {
         self.categories.get(*self.others.get(value)? as usize).cloned().map(BenignReason::from_equal_entry)
     }
 

@@ -101,11 +101,11 @@ impl IndexedLists {
     pub(super) fn find_in_unindexed_entries(&self, value: &Observable) -> Option<BenignReason> {
         let lists =
             self.unindexed.get(ListedValueKind::from_observable(value)? as usize).filter(|lists| !lists.is_empty())?;
-        WarningList::first_with_text(lists, value.to_string()).map(reason_for_list)
+        WarningList::find_list_matching_text(lists, value.to_string()).map(reason_for_list)
     }
 
     /// Finds a file name, user agent or other text by MISP's rules.
-    pub(super) fn find_text(&self, type_name: &str, value: &str) -> Option<BenignReason> {
+    pub(super) fn find_reason_for_text(&self, type_name: &str, value: &str) -> Option<BenignReason> {
         self.lists.find(type_name, value).first().map(|listed| reason_for_list(listed.list))
     }
 }

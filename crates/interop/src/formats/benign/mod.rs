@@ -137,7 +137,7 @@ impl Guard {
 
     /// Why a value must be kept off block lists; `None` if it may be blocked.
     pub fn check(&self, value: &Observable) -> Option<BenignReason> {
-        let reason = self.find_reason_in_indexes(value).or_else(|| self.check_unindexed_lists(value))?;
+        let reason = self.find_reason_in_indexes(value).or_else(|| self.find_reason_in_unindexed_lists(value))?;
 
         // An operator's exception overrides every source.
         if self.allowed.contains(value) { None } else { Some(reason) }
@@ -150,17 +150,17 @@ impl Guard {
             Observable::Network(network) => self.benign_reason_for_network(*network),
             Observable::Domain(name) => self.benign_reason_for_domain(name.as_str()),
             Observable::Service(host, _) => self.benign_reason_for_host(host),
-            Observable::Url(url) => self.check_other_value(value).or_else(|| self.benign_reason_for_url(url)),
+            Observable::Url(url) => self.benign_reason_for_exact_value(value).or_else(|| self.benign_reason_for_url(url)),
             Observable::Mailbox(mailbox) => {
-                self.check_other_value(value).or_else(|| self.check_mail_domain(mailbox.domain().as_str()))
+                self.benign_reason_for_exact_value(value).or_else(|| self.benign_reason_for_mail_domain(mailbox.domain().as_str()))
             }
-            Observable::Digest(_) | Observable::FuzzyHash(_) => self.check_other_value(value),
+            Observable::Digest(_) | Observable::FuzzyHash(_) => self.benign_reason_for_exact_value(value),
             _ => None,
         }
     }
 
     /// Looks a value up in the remaining warning lists, unless the operator allows blocking its network.
-    fn check_unindexed_lists(&self, value: &Observable) -> Option<BenignReason> {
+    fn find_reason_in_unindexed_lists(&self, value: &Observable) -> Option<BenignReason> {
         let reason = self.lists.find_in_unindexed_entries(value)?;
         if self.is_in_allowed_network(value) { None } else { Some(reason) }
     }
@@ -177,12 +177,12 @@ impl Guard {
         value: &str,
         observables: &[Observable],
     ) -> Option<BenignReason> {
-        if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
+        if let Some(reason) = parse_wildcard_domain(type_name, value).and_then(|parent| self.check(&parent)) {
             return Some(reason);
         }
         let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name);
         if has_only_text {
-            return self.lists.find_text(type_name, value);
+            return self.lists.find_reason_for_text(type_name, value);
         }
         observables.iter().find_map(|observable| self.check(observable))
     }
@@ -200,7 +200,7 @@ impl Guard {
             None => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
         };
         let mut values =
-            wildcard_parent(&unit.type_name, &value).into_iter().chain(parse_typed_value(value_type, &value));
+            parse_wildcard_domain(&unit.type_name, &value).into_iter().chain(parse_typed_value(value_type, &value));
         values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
     }
 
@@ -208,8 +208,8 @@ impl Guard {
         [&*NATIONAL, &*BUILT_IN, &self.local, &self.lists.index, &self.declared]
     }
 
-    fn check_other_value(&self, value: &Observable) -> Option<BenignReason> {
-        self.indexes().into_iter().find_map(|index| index.find_other_value(value))
+    fn benign_reason_for_exact_value(&self, value: &Observable) -> Option<BenignReason> {
+        self.indexes().into_iter().find_map(|index| index.find_exact_value(value))
     }
 
     fn benign_reason_for_host(&self, host: &Host) -> Option<BenignReason> {
@@ -255,7 +255,7 @@ impl Guard {
     }
 
     /// Protects mailboxes only at the consortium's and the operator's domains, since anybody can have one at `gmail.com`.
-    fn check_mail_domain(&self, name: &str) -> Option<BenignReason> {
+    fn benign_reason_for_mail_domain(&self, name: &str) -> Option<BenignReason> {
         let mut matches = NameMatches::default();
         self.local.collect_name_matches(name, &mut matches);
         let exact = matches.exact.filter(|(scope, _)| *scope >= GuardScope::Tree).map(|(_, category)| (name, category));
@@ -274,7 +274,7 @@ impl Guard {
                 .benign_reason_for_network(address)
                 .filter(|reason| reason.category == BenignCategory::SpecialPurpose)?,
             None if is_root => self.benign_reason_for_domain(host)?,
-            None => self.check_pages_of_host(host)?,
+            None => self.benign_reason_for_host_pages(host)?,
         };
 
         // An operator's exception for a host also applies to its URLs.
@@ -285,11 +285,11 @@ impl Guard {
     }
 
     /// Why even URLs with a path on this host must be kept off block lists.
-    fn check_pages_of_host(&self, host: &str) -> Option<BenignReason> {
+    fn benign_reason_for_host_pages(&self, host: &str) -> Option<BenignReason> {
         let (entry, category) = self.find_name_matches(host).urls?;
 
         // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
-        if is_popular_host(host) && *category != BenignCategory::SpecialPurpose {
+        if is_built_in_benign_host(host) && *category != BenignCategory::SpecialPurpose {
             return None;
         }
         Some(BenignReason::from_enclosing_entry(category, entry))
@@ -331,7 +331,7 @@ fn split_host_and_path(url: &WebAddress) -> Option<(&str, &str)> {
 }
 
 /// Whether the built-in data lists the host, or a site that it belongs to.
-fn is_popular_host(host: &str) -> bool {
+fn is_built_in_benign_host(host: &str) -> bool {
     let mut matches = NameMatches::default();
     BUILT_IN.collect_name_matches(host, &mut matches);
     matches.site.is_some() || matches.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent)
@@ -346,7 +346,7 @@ pub fn is_checked(value: &Observable) -> bool {
 }
 
 /// The domain of `*.example.org`. Such a value states no observable, but exports turn it into rules for the whole domain.
-fn wildcard_parent(type_name: &str, value: &str) -> Option<Observable> {
+fn parse_wildcard_domain(type_name: &str, value: &str) -> Option<Observable> {
     if !value.contains('*') || !(type_name.starts_with("domain") || type_name.starts_with("hostname")) {
         return None;
     }

@@ -7,7 +7,7 @@
 use cresset_protocol::ids::ObjectUuid;
 use uuid::Builder;
 
-use crate::formats::indicator::derived_uuid;
+use crate::formats::indicator::derive_name_based_uuid;
 use crate::formats::misp::server::portable_uuid;
 
 /// The last group of a UUID.
@@ -26,17 +26,17 @@ pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
 
 /// Derives an element's UUID. It can confirm a guess of `name`, so only readers who may see `name` may get it.
 pub(super) fn derive_element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
-    let mut bytes = derived_uuid(event, name).0;
+    let mut bytes = derive_name_based_uuid(event, name).0;
     bytes.iter_mut().rev().zip(derive_uuid_suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
     ObjectUuid(Builder::from_random_bytes(bytes).into_uuid().into_bytes())
 }
 
 /// The tag that names the source format. Releases without [`is_converted_copy`] read it as invalid, and so hold the copy back.
-pub(super) fn origin_tag(format: &str) -> String {
+pub(super) fn format_converted_from_tag(format: &str) -> String {
     format!("cresset:converted-from=\"{format}\"")
 }
 
 /// The last six bytes of every element's UUID in a converted event. MISP servers store them, so they must never change.
 fn derive_uuid_suffix(event: &ObjectUuid) -> UuidSuffix {
-    derived_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
+    derive_name_based_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
 }

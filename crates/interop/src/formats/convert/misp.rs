@@ -12,15 +12,15 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::for_server::{derive_element_uuid, origin_tag};
+use super::for_server::{derive_element_uuid, format_converted_from_tag};
 use super::tags::DescriptiveTags;
 use super::texts::ReportTexts;
-use crate::formats::format::{Loss, RebuildError, new_object, new_unit};
-use crate::formats::indicator::{self, Indicator, derived_uuid};
+use crate::formats::format::{Loss, RebuildError, new_intelligence_object, new_unit};
+use crate::formats::indicator::{self, Indicator, derive_name_based_uuid};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
-use crate::values::labelling::{condition_tags, escape_for_display};
+use crate::values::labelling::{format_condition_tags, escape_for_display};
 use crate::values::timestamps::in_seconds;
 
 /// Maximum number of types named in a loss report.
@@ -61,7 +61,7 @@ fn convert_to_event(
     let share = view.share();
     let format = formats.get(&view.share().media_type)?.name();
     let uuid = match target {
-        ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
+        ConversionTarget::Reading => derive_name_based_uuid(&share.uuid, "losses"),
         ConversionTarget::Server => derive_element_uuid(&share.uuid, "losses"),
     };
 
@@ -81,7 +81,7 @@ pub(super) enum ConversionTarget {
 
 impl ConversionTarget {
     /// The UUID that an indicator gets as an attribute of `event`.
-    fn attribute_uuid(self, event: &ObjectUuid, indicator: &Indicator) -> ObjectUuid {
+    fn choose_attribute_uuid(self, event: &ObjectUuid, indicator: &Indicator) -> ObjectUuid {
         match self {
             Self::Reading => indicator.uuid,
             Self::Server => derive_element_uuid(event, &format!("{} {}", indicator.type_name, indicator.value)),
@@ -89,10 +89,10 @@ impl ConversionTarget {
     }
 
     /// The tags that state a marking's conditions of use. Only a server's copy gets them.
-    fn condition_tags(self, marking: &Marking) -> Vec<String> {
+    fn condition_tags_if_server(self, marking: &Marking) -> Vec<String> {
         match self {
             Self::Reading => Vec::new(),
-            Self::Server => condition_tags(marking),
+            Self::Server => format_condition_tags(marking),
         }
     }
 }
@@ -126,7 +126,7 @@ impl EventUnits {
             event_marking: &container.marking,
             units: build_header_units(schema, view, &container.marking, format.name()),
             tags: DescriptiveTags::from_view(schema, view),
-            event_conditions: target.condition_tags(&container.marking),
+            event_conditions: target.condition_tags_if_server(&container.marking),
             losses: LossCounter { has_texts: is_for_server, ..LossCounter::default() },
         };
 
@@ -142,7 +142,7 @@ impl EventUnits {
             builder.add_server_tags(format.name());
             builder.add_text_reports();
         }
-        Ok(Some(Self { units: builder.units, losses: builder.losses.finish() }))
+        Ok(Some(Self { units: builder.units, losses: builder.losses.into_losses() }))
     }
 }
 
@@ -179,7 +179,7 @@ impl EventBuilder<'_> {
             self.losses.has_expiry |= indicator.valid_until.is_some();
 
             // Where a value is both merely observed and marked for detection, a server gets only the latter.
-            indicator.uuid = self.target.attribute_uuid(&event_uuid, &indicator);
+            indicator.uuid = self.target.choose_attribute_uuid(&event_uuid, &indicator);
             if !indicator.to_detect && detection_uuids.contains(&indicator.uuid) {
                 continue;
             }
@@ -201,20 +201,20 @@ impl EventBuilder<'_> {
         let event_uuid = self.view.share().uuid;
         indicator::indicators(self.schema, self.view)
             .filter(|indicator| indicator.to_detect)
-            .map(|indicator| self.target.attribute_uuid(&event_uuid, &indicator))
+            .map(|indicator| self.target.choose_attribute_uuid(&event_uuid, &indicator))
             .collect()
     }
 
     /// Adds one attribute, with the tags of its source element and its own conditions of use.
     fn add_attribute(&mut self, mut indicator: Indicator, source: &Unit) {
-        let path = member_path("Attribute", &indicator.uuid);
+        let path = event_member_path("Attribute", &indicator.uuid);
         let marking = indicator.marking.merge(self.event_marking);
         indicator.marking = marking.clone();
         self.units.push(build_attribute_unit(indicator, &path, self.target));
 
         self.units.extend(self.tags.find_for_unit(source).map(|(name, marking)| build_tag_unit(name, marking, &path)));
 
-        let conditions = self.target.condition_tags(&marking);
+        let conditions = self.target.condition_tags_if_server(&marking);
         let own_conditions = conditions.iter().filter(|name| !self.event_conditions.contains(name));
         self.units.extend(own_conditions.map(|name| build_tag_unit(name, &marking, &path)));
     }
@@ -227,7 +227,7 @@ impl EventBuilder<'_> {
 
     /// Tags the event with its conditions of use, and with the format that it was converted from.
     fn add_server_tags(&mut self, format_name: &str) {
-        let origin = origin_tag(format_name);
+        let origin = format_converted_from_tag(format_name);
         let names = self.event_conditions.iter().chain([&origin]);
         self.units.extend(names.map(|name| build_tag_unit(name, self.event_marking, &[key_step("Event")])));
     }
@@ -262,7 +262,7 @@ fn build_event_report(
     ];
     Unit {
         uuid: Some(uuid),
-        ..build_unit(UnitKind::Other, "EventReport", marking, &member_path("EventReport", &uuid), fields)
+        ..build_unit(UnitKind::Other, "EventReport", marking, &event_member_path("EventReport", &uuid), fields)
     }
 }
 
@@ -271,7 +271,7 @@ pub(super) fn build_event_view(source: &VerifiedView, units: Units) -> Result<Ve
     let share = source.share();
     let version = ObjectVersion(in_seconds(share.version.0));
     let marking = units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone());
-    let mut object = new_object(MISP_MEDIA_TYPE, share.uuid, version, marking, units, &[]);
+    let mut object = new_intelligence_object(MISP_MEDIA_TYPE, share.uuid, version, marking, units, &[]);
     object.native_digest = [0; 32];
     // A zero seed is safe here, because the salted commitment tree never leaves this process.
     VerifiedView::of_own(object, share.suite, AttributeSeed::new([0; 32])).map_err(|_| RebuildError::Overfull)
@@ -380,7 +380,7 @@ fn build_unit<'k>(
     Unit { attributes: fields.into_iter().map(field).collect(), ..new_unit(kind, type_name, marking) }
 }
 
-fn member_path(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
+fn event_member_path(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
     [key_step("Event"), key_step(list), PathStep::Uuid(uuid.0)]
 }
 
@@ -413,7 +413,7 @@ impl LossCounter {
         }
     }
 
-    fn finish(self) -> Vec<Loss> {
+    fn into_losses(self) -> Vec<Loss> {
         let elements =
             self.by_type.iter().map(|(type_name, count)| format!("`{}` ({count})", escape_for_display(type_name)));
         let elements = Vec::from_iter(elements).join(", ");

@@ -14,7 +14,7 @@ use crate::formats::misp::MISP_MEDIA_TYPE;
 use crate::formats::misp::server::{EventPortions, Organisation, ServerContext, is_annotation_event};
 use crate::formats::registry::Formats;
 use crate::formats::stix::{
-    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, for_each_valid_object, is_observable,
+    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, rebuild_and_visit_valid_objects, is_observable,
     render_tlp_definition, tlp_for_definition_id, write_labels,
 };
 use crate::values::json;
@@ -73,7 +73,7 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
 fn rebuild_stix_objects(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     let mut objects = Vec::new();
     let mut tlp_definitions = BTreeMap::<String, Marking>::new();
-    let mut losses = for_each_valid_object(view, DefaultTlpMode::Written, |source, marking| {
+    let mut losses = rebuild_and_visit_valid_objects(view, DefaultTlpMode::Written, |source, marking| {
         let object = StixObject::new(|key| source.text_at(key).map(String::from), marking, source.raw.to_owned());
         if object.spec_version == "2.1" {
             collect_tlp_definitions(source, &object.marking, &mut tlp_definitions);

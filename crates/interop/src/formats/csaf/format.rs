@@ -99,7 +99,7 @@ impl Format for CsafFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        json::parse_sequence(native)?.map(|document| units::parse(&document?)).collect()
+        json::parse_sequence(native)?.map(|document| units::parse_advisory(&document?)).collect()
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {

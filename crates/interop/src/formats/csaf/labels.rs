@@ -12,7 +12,7 @@ use crate::formats::signs;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
     Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, choose_tlp_to_write,
-    escape_for_display, four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
+    escape_for_display, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads the labels of an advisory.
@@ -20,14 +20,14 @@ use crate::values::labelling::{
 /// # Errors
 /// The input is not strict JSON or not a CSAF advisory.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
-    read_document(&json::parse(native)?)
+    read_document_labels(&json::parse(native)?)
 }
 
 pub(crate) fn is_csaf(document: &Value<'_>) -> bool {
     document.get("document").and_then(|head| head.get("csaf_version")).is_some()
 }
 
-pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
+pub(crate) fn read_document_labels(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let head = document.get("document").filter(|head| head.get("csaf_version").is_some());
     let head = head.ok_or(ParseError::NotThisFormat { format: "CSAF", reason: "it has no `document.csaf_version`" })?;
     let id = head.get("tracking").and_then(|tracking| tracking.get("id")).and_then(Value::text).unwrap_or_default();
@@ -53,16 +53,16 @@ pub(super) fn read_distribution(head: &Value<'_>, warnings: &mut Vec<Warning>) -
     }
 
     if let Some(text) = distribution.text_at("text") {
-        read_distribution_text(&text, &mut collector);
+        collect_labels_and_terms(&text, &mut collector);
     }
     if let Some(group) = distribution.get("sharing_group") {
-        read_sharing_group(group, &mut collector);
+        restrict_to_sharing_group(group, &mut collector);
     }
     collector.finish()
 }
 
 /// Reads `distribution.text`, in which the lines that are not labels form the terms of use.
-fn read_distribution_text(text: &str, collector: &mut LabelCollector<'_>) {
+fn collect_labels_and_terms(text: &str, collector: &mut LabelCollector<'_>) {
     let mut other_lines = Vec::new();
     for line in text.lines() {
         let is_label = is_condition_tag(line) || !matches!(Label::from_tag(line), Label::Other | Label::Held(_));
@@ -87,7 +87,7 @@ fn read_distribution_text(text: &str, collector: &mut LabelCollector<'_>) {
 }
 
 /// Limits the advisory to its sharing group, or to nobody if the group has no valid UUID.
-fn read_sharing_group(group: &Value<'_>, collector: &mut LabelCollector<'_>) {
+fn restrict_to_sharing_group(group: &Value<'_>, collector: &mut LabelCollector<'_>) {
     let id = group.text_at("id").and_then(|id| ObjectUuid::parse_hyphenated(&id).ok());
     let groups: Option<BTreeSet<GroupId>> = match id.map(|id| id.0) {
         Some(EVERYBODY) => None,
@@ -215,7 +215,7 @@ pub fn write_labels(marking: &Marking, version: CsafVersion) -> WrittenLabels<Cs
     let mut losses = list_marking_losses(marking, version.sayable());
     let (label, sharing_group) = match version {
         CsafVersion::V2_0 => {
-            losses.extend(four_level_tlp_loss(tlp));
+            losses.extend(describe_four_level_tlp_loss(tlp));
             (to_four_level_tlp(tlp), None)
         }
         CsafVersion::V2_1 => {

@@ -11,6 +11,6 @@ mod validate;
 pub use advisory::{Advisory, file_name, file_uuid};
 pub use format::{CsafFormat, DOCUMENT_BYTES_MAX};
 pub use labels::{CsafLabels, CsafVersion, read_labels, write_labels};
-pub(crate) use labels::{is_csaf, read_document};
+pub(crate) use labels::{is_csaf, read_document_labels};
 pub use units::CSAF_MEDIA_TYPE;
 pub use validate::{SCHEMA, Violation, validate};

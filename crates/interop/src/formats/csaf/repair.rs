@@ -29,7 +29,7 @@ pub(super) fn repair_redacted_advisory(text: Vec<u8>, view: &VerifiedView) -> Ve
         if found.is_empty() {
             break;
         }
-        remove_invalid_parts(&mut document, &found);
+        remove_faults_or_downgrade_profile(&mut document, &found);
         if std::mem::replace(&mut text, document.to_string()) == text {
             break;
         }
@@ -100,7 +100,7 @@ pub(super) fn fill_defaults(value: &mut Value, defaults: Value) {
 }
 
 /// Removes the values that `violations` point to. If none can be removed, falls back to the base profile.
-fn remove_invalid_parts(document: &mut Value, violations: &[Violation]) {
+fn remove_faults_or_downgrade_profile(document: &mut Value, violations: &[Violation]) {
     let faults = violations.iter().filter(|violation| {
         !violation.test.starts_with("6.1.27.") && !is_root_document_or_tracking(&violation.pointer)
     });

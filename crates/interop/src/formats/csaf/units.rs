@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::advisory::{Advisory, file_name, file_uuid};
 use super::labels;
-use crate::formats::format::{ParseError, ParsedObject, Warning, new_object};
+use crate::formats::format::{ParseError, ParsedObject, Warning, new_intelligence_object};
 use crate::values::json::Step::{Index, Key};
 use crate::values::json::{self, Step, UnitSpec, Value};
 use crate::values::labelling::{LabelCollector, StatedHandling};
@@ -41,7 +41,7 @@ fn is_labelled_separately(key: &str) -> bool {
 }
 
 /// Cuts an advisory into units, each with its own marking, and returns them as one object.
-pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
+pub(super) fn parse_advisory(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let advisory = Advisory::read(document)?;
     let mut warnings = Vec::new();
 
@@ -58,7 +58,7 @@ pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     warnings.extend(rules.warnings.into_values().flatten());
 
     let mut object =
-        new_object(CSAF_MEDIA_TYPE, advisory.uuid(), advisory.version, marking, units, document.raw.as_bytes());
+        new_intelligence_object(CSAF_MEDIA_TYPE, advisory.uuid(), advisory.version, marking, units, document.raw.as_bytes());
     object.source = Some(advisory.namespace);
     Ok(ParsedObject { object, warnings })
 }

@@ -64,7 +64,7 @@ impl<'f> Archive<'f> {
     }
 
     /// Decompresses a member, and charges its size to `bytes_left`.
-    pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
+    pub(crate) fn decompress_member_within_budget(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
         let header = self.zip.by_index_raw(index).map_err(|_| ExtractionError::Damaged)?;
         if header.encrypted() {
             return Err(ExtractionError::Encrypted);

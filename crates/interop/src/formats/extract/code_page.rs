@@ -192,7 +192,7 @@ fn decode_without_scheme_names(page: CodePage, fragment: &[u8]) -> String {
 
 /// Lists the guesses that yield a European alphabet, or else the Windows code pages that do, or else fallbacks.
 fn list_candidates(sample: &[u8], guesses: impl Iterator<Item = CodePage>, generic: CodePage) -> Vec<CodePage> {
-    let is_plausible = |page: &CodePage| page.decode(sample).lines().all(is_one_language);
+    let is_plausible = |page: &CodePage| page.decode(sample).lines().all(is_plausible_european_text);
     let mut candidates: Vec<CodePage> = guesses.filter(is_plausible).collect();
     if candidates.is_empty() {
         candidates.extend(WINDOWS.iter().filter_map(|(name, _)| name.parse().ok()).filter(is_plausible));
@@ -215,7 +215,7 @@ fn has_no_symbol_beside_letter(text: &str) -> bool {
     !pairs.any(|(a, b)| a.is_alphabetic() && is_symbol(b) || is_symbol(a) && b.is_alphabetic() && !"¿¡".contains(a))
 }
 
-fn is_one_language(text: &str) -> bool {
+fn is_plausible_european_text(text: &str) -> bool {
     let is_greek_or_cyrillic = |c: char| matches!(c, 'Ά'..='ώ' | 'Ѐ'..='ґ');
     let is_word = |word: &str| match word.contains(|c: char| c.is_ascii()) {
         true => !word.contains(is_greek_or_cyrillic),

@@ -100,7 +100,7 @@ impl TextCollector {
     }
 
     /// Adds a text, or as much of it as fits.
-    pub(super) fn push(&mut self, place: TextLocation, text: &str) -> Result<()> {
+    pub(super) fn push_within_budget(&mut self, place: TextLocation, text: &str) -> Result<()> {
         let text = text.trim_end();
         if text.is_empty() {
             return Ok(());

@@ -27,11 +27,11 @@ pub(crate) fn extract_text(markup: &str) -> Result<HtmlText> {
     let mut rest = markup;
 
     while let Some((text, after_bracket)) = rest.split_once('<') {
-        append_text(reader.grid.current_text_mut(), text, reader.is_preformatted);
-        rest = reader.read_markup(after_bracket)?;
+        append_decoded_text(reader.grid.current_text_mut(), text, reader.is_preformatted);
+        rest = reader.consume_tag_or_comment(after_bracket)?;
     }
 
-    append_text(reader.grid.current_text_mut(), rest, reader.is_preformatted);
+    append_decoded_text(reader.grid.current_text_mut(), rest, reader.is_preformatted);
     Ok(HtmlText { text: reader.grid.finish()?, hidden: reader.hidden })
 }
 
@@ -44,7 +44,7 @@ struct HtmlReader {
 
 impl HtmlReader {
     /// Reads the comment or tag that follows a `<`, and returns the text after it.
-    fn read_markup<'t>(&mut self, after_bracket: &'t str) -> Result<&'t str> {
+    fn consume_tag_or_comment<'t>(&mut self, after_bracket: &'t str) -> Result<&'t str> {
         if let Some(comment) = after_bracket.strip_prefix("!--") {
             let (comment, rest) = comment.split_once("-->").unwrap_or((comment, ""));
             self.hidden.extend([comment, "\n"]);
@@ -68,13 +68,13 @@ impl HtmlReader {
     fn apply_tag(&mut self, tag: &str, rest: &mut &str) -> Result<()> {
         // Tooltips and the descriptions of pictures can hold a label too.
         for description in ["alt", "title"].into_iter().filter_map(|name| find_attribute(tag, name)) {
-            append_text(&mut self.hidden, description, false);
+            append_decoded_text(&mut self.hidden, description, false);
             self.hidden.push('\n');
         }
 
         let is_end = tag.starts_with('/');
         match lowercase_tag_name(tag).as_str() {
-            "style" | "script" if !is_end => self.skip_code(rest),
+            "style" | "script" if !is_end => self.skip_code_keeping_tlp_lines(rest),
             "table" if is_end => self.grid.end_table()?,
             "table" => self.grid.begin_table()?,
             "tr" => self.grid.end_row()?,
@@ -90,7 +90,7 @@ impl HtmlReader {
         Ok(())
     }
 
-    fn skip_code(&mut self, rest: &mut &str) {
+    fn skip_code_keeping_tlp_lines(&mut self, rest: &mut &str) {
         let (code, after) = rest.split_at(rest.find("</").unwrap_or(rest.len()));
         // A style sheet can display a TLP label. Its other lines are skipped, since they cause false matches.
         for line in code.lines().filter(|line| line.contains("TLP")) {
@@ -111,7 +111,7 @@ fn parse_cell_span(tag: &str) -> CellSpan {
 }
 
 /// Appends text with its entities resolved and its white space collapsed.
-fn append_text(out: &mut String, text: &str, is_preformatted: bool) {
+fn append_decoded_text(out: &mut String, text: &str, is_preformatted: bool) {
     for character in resolve_entities(text).chars() {
         match character {
             '\u{a0}' => out.push(' '),

@@ -52,7 +52,7 @@ pub(crate) enum MimePartRole {
 /// Whether a file is a saved mail, or an mbox file.
 pub(crate) fn is_mail(file: &[u8]) -> bool {
     let (head, body) = split_headers_and_body(strip_message_prefix(file));
-    let has = |name: &str| split_lines(head).filter_map(header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let has = |name: &str| split_lines(head).filter_map(parse_header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     let is_technical = TECHNICAL.into_iter().any(has) || find_bytes(head, b"=?").is_some();
     let is_message =
         ["from", "subject", "mime-version"].into_iter().any(has) || find_bytes(head, b"boundary=").is_some();
@@ -68,13 +68,13 @@ pub(crate) fn split_messages(file: &[u8]) -> Result<Vec<&[u8]>> {
     if !file.starts_with(b"From ") {
         return Ok(vec![file]);
     }
-    let sections = split_at_lines(file, |line, rest| line.starts_with(b"From ") && is_mail(rest))?;
+    let sections = split_at_separator_lines(file, |line, rest| line.starts_with(b"From ") && is_mail(rest))?;
     Ok(sections.into_iter().filter(|section| !section.is_empty()).collect())
 }
 
 /// # Errors
 /// Fails if the message is truncated or exceeds a limit. An error in a single part is returned in that part's `content`.
-pub(crate) fn read(file: &[u8]) -> Result<Mail> {
+pub(crate) fn parse_message(file: &[u8]) -> Result<Mail> {
     let mut mail = Mail::default();
     mail.read_entity(strip_message_prefix(file), MimePartRole::Body, 0)?;
     Ok(mail)
@@ -138,9 +138,9 @@ impl Mail {
             |line: &[u8], suffix: &[u8]| line.trim_ascii_end().strip_prefix(delimiter.as_bytes()) == Some(suffix);
 
         // Exactly one closing delimiter must follow the parts. Without it, the message is truncated.
-        let closed = split_at_lines(body, |line, _| is_delimiter(line, b"--"))?;
+        let closed = split_at_separator_lines(body, |line, _| is_delimiter(line, b"--"))?;
         let [inside, epilogue] = closed.as_slice() else { return Err(ExtractionError::Damaged) };
-        let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
+        let sections = split_at_separator_lines(inside, |line, _| is_delimiter(line, b""))?;
         let [preamble, entities @ ..] = sections.as_slice() else { return Err(ExtractionError::Damaged) };
 
         // Mail programs do not show the text around the parts, but it may still hold a label such as TLP:RED.
@@ -337,7 +337,7 @@ fn split_lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The sections between separator lines. The predicate gets a line and what follows it.
-fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>> {
+fn split_at_separator_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>> {
     let mut sections = Vec::new();
     let mut start = 0;
     let mut end = 0;
@@ -362,7 +362,7 @@ fn strip_message_prefix(file: &[u8]) -> &[u8] {
     file.split_at(envelope.map_or(0, <[u8]>::len)).1
 }
 
-fn header_name(line: &[u8]) -> Option<&[u8]> {
+fn parse_header_name(line: &[u8]) -> Option<&[u8]> {
     let length = line.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte)).count();
     let (name, rest) = line.split_at(length);
     (length > 0 && rest.starts_with(b":") && !rest.starts_with(b"://")).then_some(name)
@@ -373,7 +373,7 @@ fn split_headers_and_body(bytes: &[u8]) -> (&[u8], &[u8]) {
     let is_folded = |line: &[u8]| matches!(line, [b' ' | b'\t', ..]) && !line.trim_ascii().is_empty();
     let head = split_lines(bytes)
         .enumerate()
-        .take_while(|(at, line)| header_name(line).is_some() || *at > 0 && is_folded(line));
+        .take_while(|(at, line)| parse_header_name(line).is_some() || *at > 0 && is_folded(line));
     let (head, body) = bytes.split_at(head.map(|(_, line)| line.len()).sum());
     (head, body.strip_prefix(b"\r\n").or_else(|| body.strip_prefix(b"\n")).unwrap_or(body))
 }

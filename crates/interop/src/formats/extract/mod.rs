@@ -25,7 +25,7 @@ pub(crate) use grid::{CellSpan, TableTextWriter, to_tsv_cell};
 pub(crate) use pdf::is_pdf;
 pub use text::decode_text;
 pub(crate) use text::{declares_quoted_printable, decode_windows_1252, detect_encoded_content};
-pub(crate) use xml::attributes;
+pub(crate) use xml::unescaped_attributes;
 
 pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
 
@@ -128,7 +128,7 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
 
     if let Err(reason) = outcome {
         sink.record_unread(reason);
-        sink.push(TextLocation::Body, &text::extract_printable_runs(file))
+        sink.push_within_budget(TextLocation::Body, &text::extract_printable_runs(file))
             .unwrap_or_else(|reason| sink.record_unread(reason));
     }
 }

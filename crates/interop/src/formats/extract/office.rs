@@ -18,13 +18,13 @@ pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8], cells
     // Read the XML parts and the embedded files.
     let first_piece = sink.found.pieces.len();
     let mut strings = SharedStrings::default();
-    let has_pictures = read_parts(sink, &mut package, cells, &mut strings)?;
+    let has_pictures = collect_text_of_parts(sink, &mut package, cells, &mut strings)?;
 
     // A shared string that no cell uses is invisible, but still travels with the file.
     if cells == CellHandling::Read {
-        strings.unused().try_for_each(|text| sink.push(TextLocation::Body, text))?;
+        strings.unused().try_for_each(|text| sink.push_within_budget(TextLocation::Body, text))?;
     }
-    sink.push(TextLocation::Comment, &String::from_utf8_lossy(&package.read_comments()))?;
+    sink.push_within_budget(TextLocation::Comment, &String::from_utf8_lossy(&package.read_comments()))?;
 
     // Pictures without any text are probably a scan, whose labels cannot be read.
     let mut added = sink.found.pieces.iter().skip(first_piece);
@@ -46,7 +46,7 @@ fn list_parts(package: &Archive<'_>) -> Vec<(usize, String)> {
 /// Collects into `sink` the text of an office document, which is a ZIP package of files called parts. `cells` says
 /// whether to include spreadsheet cells, and `strings` holds the texts that Excel's cells refer to by number.
 /// Returns whether any part is a picture, since text in pictures is not read.
-fn read_parts(
+fn collect_text_of_parts(
     sink: &mut TextCollector,
     package: &mut Archive<'_>,
     cells: CellHandling,
@@ -57,7 +57,7 @@ fn read_parts(
 
     for (index, name) in &list_parts(package) {
         // Unpack within a shared size budget. Skip thumbnails, caches and the like, which have no text of their own.
-        let bytes = package.inflate(*index, &mut sink.inflated_left)?;
+        let bytes = package.decompress_member_within_budget(*index, &mut sink.inflated_left)?;
         if bytes.is_empty() || DERIVED.iter().any(|derived| name.contains(derived)) {
             continue;
         }
@@ -67,7 +67,7 @@ fn read_parts(
             "xml" | "rels" | "rdf" | "vml" | "svg" => {
                 let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
                 let first = sink.found.pieces.len();
-                xml::collect_part_text(sink, &text, location_of_part(name), cells, strings)?;
+                xml::collect_part_text(sink, &text, classify_part_location(name), cells, strings)?;
 
                 // If this is the main part of a Word file, the text just added is the document's body.
                 if body == Some(*index) {
@@ -82,7 +82,7 @@ fn read_parts(
     Ok(has_pictures)
 }
 
-fn location_of_part(part: &str) -> TextLocation {
+fn classify_part_location(part: &str) -> TextLocation {
     let is_any = |words: &[&str]| words.iter().any(|word| part.contains(word));
     if is_any(&["docprops/", "docmetadata/", "customxml/", "meta.xml", "settings.xml", ".rdf"]) {
         TextLocation::Property(String::new())

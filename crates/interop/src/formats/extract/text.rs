@@ -46,12 +46,12 @@ fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
 /// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
 pub(super) fn collect_text_variants(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
     let is_mail = mail::is_mail(file);
-    push_decodings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
+    push_decodings(sink, file, text, !is_mail && !looks_quoted_printable(text))?;
     if is_mail {
         for message in mail::split_messages(file)? {
-            read_mail(sink, message)?;
+            collect_mail_text(sink, message)?;
         }
-    } else if is_quoted_printable(text) {
+    } else if looks_quoted_printable(text) {
         // The text may be a quoted-printable mail fragment without headers.
         let decode = |piece: &str| mail::decode_quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
@@ -70,21 +70,21 @@ fn push_decodings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_htm
         None => Cow::Borrowed(text),
     };
 
-    sink.push(TextLocation::Body, &text)?;
+    sink.push_within_budget(TextLocation::Body, &text)?;
     if may_be_html && text.contains("</") {
-        sink.push(TextLocation::Body, &html::extract_text(&text)?.text)?;
+        sink.push_within_budget(TextLocation::Body, &html::extract_text(&text)?.text)?;
     }
 
     let Some((code_page, legacy)) = legacy else { return Ok(()) };
     let others: Vec<String> = legacy.decode_with_alternatives(code_page).flat_map(|(_, others)| others).collect();
-    sink.push(TextLocation::Body, &others.join("\n"))
+    sink.push_within_budget(TextLocation::Body, &others.join("\n"))
 }
 
-fn read_mail(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
-    let mail = mail::read(message)?;
+fn collect_mail_text(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
+    let mail = mail::parse_message(message)?;
     for header in mail.headers {
         // Treat the subject as body text, so that a word such as "confidential" has the same effect in both.
-        sink.push(if header.place == TextLocation::Margin { TextLocation::Body } else { header.place }, &header.text)?;
+        sink.push_within_budget(if header.place == TextLocation::Margin { TextLocation::Body } else { header.place }, &header.text)?;
     }
     for part in mail.parts {
         match part.content {
@@ -97,7 +97,7 @@ fn read_mail(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
 
 /// Detects encrypted or encoded content within a text.
 pub(crate) fn detect_encoded_content(text: &str) -> Option<ExtractionError> {
-    let has_line = |start| find_lines_with_prefix(text, start).next().is_some();
+    let has_line = |start| find_text_after_line_prefix(text, start).next().is_some();
     if has_line("-----BEGIN PGP MESSAGE") || has_line("-----BEGIN AGE ENCRYPTED") {
         Some(ExtractionError::Encrypted)
     } else if declares_encoding(text, "base64") || has_line("begin 644 ") || text.contains("<office:binary-data") {
@@ -115,17 +115,17 @@ pub(crate) fn declares_quoted_printable(text: &str) -> bool {
 }
 
 fn declares_encoding(text: &str, name: &str) -> bool {
-    find_lines_with_prefix(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
+    find_text_after_line_prefix(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
 }
 
 /// The rest of each line that begins with `start`, ignoring case, indentation and mail quoting.
-fn find_lines_with_prefix<'t>(text: &'t str, start: &'t str) -> impl Iterator<Item = &'t str> {
+fn find_text_after_line_prefix<'t>(text: &'t str, start: &'t str) -> impl Iterator<Item = &'t str> {
     let lines = text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']));
     let halves = lines.filter_map(|line| line.split_at_checked(start.len()));
     halves.filter(move |(head, _)| head.eq_ignore_ascii_case(start)).map(|(_, rest)| rest)
 }
 
-fn is_quoted_printable(text: &str) -> bool {
+fn looks_quoted_printable(text: &str) -> bool {
     let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'A'..=b'F');
     text.is_ascii()
         && text.split('=').skip(1).any(|rest| match rest.as_bytes() {

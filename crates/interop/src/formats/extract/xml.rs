@@ -112,7 +112,7 @@ impl XmlTextWalker<'_> {
                     // DTD entities are not expanded, since a few can expand to gigabytes.
                     _ => self.append_text(resolve_predefined_entity(&name).ok_or(ExtractionError::Damaged)?)?,
                 },
-                Event::Comment(text) => self.sink.push(TextLocation::Comment, &text)?,
+                Event::Comment(text) => self.sink.push_within_budget(TextLocation::Comment, &text)?,
                 Event::Eof => return Ok(()),
                 Event::Empty(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
             }
@@ -126,8 +126,8 @@ impl XmlTextWalker<'_> {
         }
 
         let name = element.local_name().into_inner();
-        self.read_attributes(name, element)?;
-        if let Some(target) = self.route_element(name, element)? {
+        self.collect_attribute_texts(name, element)?;
+        if let Some(target) = self.prepare_text_destination(name, element)? {
             self.scopes.push(TextScope { depth: self.depth, target, text: String::new() });
         }
         Ok(())
@@ -136,7 +136,7 @@ impl XmlTextWalker<'_> {
     /// Decides where the text inside an XML element of an office document goes: to a fragment of its own, such as a
     /// comment or page header, to Excel's string table, or nowhere. Returns `None` if the text simply continues
     /// that of the enclosing element. For a spreadsheet cell, it also tracks the column.
-    fn route_element(&mut self, name: &str, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
+    fn prepare_text_destination(&mut self, name: &str, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
         let skips_cells = self.cells == CellHandling::Skip;
         Ok(match name {
             "encryption-data" => return Err(ExtractionError::Encrypted),
@@ -186,12 +186,12 @@ impl XmlTextWalker<'_> {
     }
 
     /// Collects those attributes of an element that hold text for people.
-    fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<()> {
+    fn collect_attribute_texts(&mut self, name: &str, element: &BytesStart<'_>) -> Result<()> {
         let own_name = find_attribute(element, "name").map(|name| property_location(&name));
 
-        for (key, value) in attributes(element) {
+        for (key, value) in unescaped_attributes(element) {
             if let Some(place) = self.choose_attribute_text_location(name, key, &value, own_name.as_ref()) {
-                self.sink.push(place, &value)?;
+                self.sink.push_within_budget(place, &value)?;
             }
         }
         Ok(())
@@ -288,8 +288,8 @@ impl XmlTextWalker<'_> {
         let Some(TextScope { target, text, .. }) = self.scopes.pop() else { return Ok(()) };
 
         match target {
-            TextDestination::Piece(place) => self.sink.push(place, &text),
-            TextDestination::SheetMargin => self.sink.push(TextLocation::Margin, &strip_format_codes(&text)),
+            TextDestination::Piece(place) => self.sink.push_within_budget(place, &text),
+            TextDestination::SheetMargin => self.sink.push_within_budget(TextLocation::Margin, &strip_format_codes(&text)),
             TextDestination::SharedString if self.strings.0.len() == SHARED_STRINGS_MAX => {
                 Err(ExtractionError::TooLarge)
             }
@@ -316,7 +316,7 @@ fn property_location(name: &str) -> TextLocation {
     TextLocation::Property(name.split_at(name.floor_char_boundary(NAME_BYTES_MAX)).0.to_owned())
 }
 
-pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
+pub(crate) fn unescaped_attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
     let mut all = element.attributes();
     // Disable the duplicate attribute check, which would keep every name in memory.
     all.with_checks(false);
@@ -332,7 +332,7 @@ pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item 
 }
 
 fn find_attribute<'e>(element: &'e BytesStart<'_>, name: &str) -> Option<Cow<'e, str>> {
-    attributes(element).find(|(key, _)| *key == name).map(|(_, value)| value)
+    unescaped_attributes(element).find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 /// 0 for `A7`, 27 for `AB7`.

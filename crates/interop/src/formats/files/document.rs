@@ -113,7 +113,7 @@ impl WrappedFile {
     }
 
     /// The file itself, unless it is withheld.
-    pub(super) fn file_bytes(&self) -> Option<Cow<'_, [u8]>> {
+    pub(super) fn decode_file_bytes(&self) -> Option<Cow<'_, [u8]>> {
         let text = self.text.as_ref().map(|text| text.as_bytes().into());
         text.or_else(|| Some(BASE64.decode(self.base64.as_ref()?.as_bytes()).ok()?.into()))
     }

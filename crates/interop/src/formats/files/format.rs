@@ -93,14 +93,14 @@ impl Format for FileFormat {
     }
 
     fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
-        Some(WrappedFile::deserialize(document).ok()?.file_bytes().unwrap_or_default().into_owned())
+        Some(WrappedFile::deserialize(document).ok()?.decode_file_bytes().unwrap_or_default().into_owned())
     }
 
     fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let mut normalised = NormalisedDocument { document: Vec::new(), lacks_timestamp: false };
         for document in WrappedFile::parse_lines(self.0, &text) {
             let (mut document, _) = document?;
-            let identity = identity_digest(&document)?;
+            let identity = compute_identity_digest(&document)?;
             document.uuid.get_or_insert_with(|| derive_uuid(&[hub.secret, &identity]).hyphenated());
             normalised.lacks_timestamp |= document.version.is_none();
             document.append_json_line(&mut normalised.document);
@@ -114,7 +114,7 @@ impl Format for FileFormat {
                 uuid: parse_document_uuid(&document),
                 timestamp: document.version,
                 digest: Some(hash_length_prefixed_fields(&[line])),
-                label: stated_label(&MarkedFile::from_document(&document)?),
+                label: classify_stated_label(&MarkedFile::from_document(&document)?),
                 distribution: None,
             })
         };
@@ -148,7 +148,7 @@ impl Format for FileFormat {
     fn speaks_for_document(&self, unit: &Unit) -> bool {
         let mut texts = fields::texts(self, unit, FieldRoles::BODY);
         ["header", "file"].contains(&unit.type_name.as_str())
-            || texts.any(|text| marked::has_unclear_comment(self.0, &text))
+            || texts.any(|text| marked::has_ambiguous_restriction_comment(self.0, &text))
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
@@ -158,14 +158,14 @@ impl Format for FileFormat {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        let (mut document, _) = units::rebuild(self.0, view.units())?;
+        let (mut document, _) = units::rebuild_wrapped_file(self.0, view.units())?;
         document.uuid = Some(view.share().uuid.hyphenated());
         document.version = Some(view.share().version.0);
         Ok(document.to_json_line())
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
-        let left_out = units::rebuild(self.0, view.units()).map_or(0, |(_, left_out)| left_out);
+        let left_out = units::rebuild_wrapped_file(self.0, view.units()).map_or(0, |(_, left_out)| left_out);
         if left_out == 0 {
             return Vec::new();
         }
@@ -222,7 +222,7 @@ impl FileFormat {
 /// Gives a file the label that a reviewer chose. A label that the file already has is never lowered.
 fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), CorrectionError> {
     let marked = MarkedFile::from_document(document).map_err(|_| CorrectionError::Unsupported)?;
-    match stated_label(&marked) {
+    match classify_stated_label(&marked) {
         StatedLabel::Unreadable => return Err(CorrectionError::Unsupported),
         _ if marked.needs_review => document.reviewed = true,
         StatedLabel::Absent => {}
@@ -236,8 +236,8 @@ fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), Corr
 }
 
 /// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.
-fn identity_digest(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
-    let parts = marked::split_into_parts(document)?;
+fn compute_identity_digest(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
+    let parts = marked::lint_and_split_file(document)?;
     let content = match (document.kind, &document.text, &document.base64) {
         (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
         _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
@@ -250,7 +250,7 @@ fn parse_document_uuid(document: &WrappedFile) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(document.uuid.as_deref()?).ok()
 }
 
-fn stated_label(marked: &MarkedFile) -> StatedLabel {
+fn classify_stated_label(marked: &MarkedFile) -> StatedLabel {
     let stated = &marked.container;
     match (stated.held, stated.tlp, stated.floor) {
         (Some(_), ..) => StatedLabel::Unreadable,

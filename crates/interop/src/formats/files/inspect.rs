@@ -60,7 +60,7 @@ fn find_signs_in_tables(text: &str) -> RestrictionSigns {
 
     for line in text.lines().filter(|line| line.contains(char::is_alphanumeric)) {
         // Read the line as a row of the current table, unless that has ended.
-        table.take_if(|header| !header.matches_row(line));
+        table.take_if(|header| !header.fits_cell_count(line));
         if let Some(header) = &table {
             found = header.add_row_signs(line, found);
         }
@@ -98,7 +98,7 @@ impl<'t> TableHeader<'t> {
         !has_sentence && self.headings.iter().any(Option::is_some)
     }
 
-    fn matches_row(&self, line: &str) -> bool {
+    fn fits_cell_count(&self, line: &str) -> bool {
         let count = split_cells(line, self.delimiter).count();
         // Only spreadsheets leave out the last cells of a row.
         if self.delimiter == '\t' { count != 1 } else { count >= self.headings.len() }

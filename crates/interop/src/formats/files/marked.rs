@@ -29,7 +29,7 @@ pub(super) struct MarkedFile {
 }
 
 /// Lints a file and splits it into parts.
-pub(super) fn split_into_parts(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError> {
+pub(super) fn lint_and_split_file(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError> {
     let text = document.text.as_deref().unwrap_or_default();
     let parts: Vec<FilePart> = match document.kind {
         FileKind::Sigma => sigma::parse_items(text)?.into_iter().map(|item| item.part).collect(),
@@ -44,7 +44,7 @@ impl MarkedFile {
     /// Lints a file and reads its labels.
     pub(super) fn from_document(document: &WrappedFile) -> Result<Self, IntakeError> {
         let floor = document.title.as_deref().and_then(|title| signs::in_text(title).tlp);
-        let parts = split_into_parts(document)?;
+        let parts = lint_and_split_file(document)?;
         let container = StatedHandling { floor, ..StatedHandling::default() };
         let mut marked = Self { parts, container, stated: Vec::new(), needs_review: false, warnings: Vec::new() };
 
@@ -55,7 +55,7 @@ impl MarkedFile {
         }
         match (&document.text, document.kind) {
             (Some(text), FileKind::Sigma | FileKind::Yara) => marked.resolve_rule_part_handling(text),
-            _ => marked.read_signed_file(document),
+            _ => marked.record_opaque_file_restrictions(document),
         }
 
         marked.restrict_by_dependencies();
@@ -69,9 +69,9 @@ impl MarkedFile {
         stated.merge(&self.container).merge(&StatedHandling { held, ..StatedHandling::default() }).to_marking()
     }
 
-    fn read_signed_file(&mut self, document: &WrappedFile) {
+    fn record_opaque_file_restrictions(&mut self, document: &WrappedFile) {
         let (found, unread) =
-            find_restriction_signs(&document.file_bytes().unwrap_or_default(), document.text.is_some());
+            find_restriction_signs(&document.decode_file_bytes().unwrap_or_default(), document.text.is_some());
         self.stated.push(handling_from_signs("file", &mut self.warnings, keep_only_restrictions(found)));
 
         let is_accepted = document.not_inspected || document.reviewed;
@@ -236,10 +236,10 @@ pub(super) fn strictest_tlp(stated: &StatedHandling) -> Option<Tlp> {
 }
 
 /// Whether the comments around a rule have an ambiguous restriction hint, which may also apply to other rules.
-pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
+pub(super) fn has_ambiguous_restriction_comment(kind: FileKind, text: &str) -> bool {
     let comments = match kind {
         FileKind::Sigma => text.split_inclusive('\n').filter(|line| line.starts_with('#')).collect(),
-        FileKind::Yara => yara::comments_around_rule(text),
+        FileKind::Yara => yara::extract_text_around_rule(text),
         FileKind::File => String::new(),
     };
     signs::in_text(&comments).holds(Some(Tlp::Green))

@@ -71,7 +71,7 @@ impl FilePart {
     }
 
     /// Reads a field of its metadata, if the field's name is about handling.
-    pub(super) fn read_handling_field(&mut self, name: &str, value: &str) {
+    pub(super) fn record_handling_field(&mut self, name: &str, value: &str) {
         let Some(kind) = signs::field_kind(name) else { return };
         let found = signs::in_field(name, value);
         if kind == FieldKind::Tlp && found.tlp.is_none() && found.suspected.is_some() {
@@ -140,7 +140,7 @@ pub(super) fn index_dependents<'p>(parts: impl ExactSizeIterator<Item = &'p File
 }
 
 /// Marks rules that depend on an invalid rule as invalid. Fails if the file has no rules.
-pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule_message: &str) -> Result<(), IntakeError> {
+pub(super) fn require_rules_and_propagate_errors(mut parts: Vec<&mut FilePart>, no_rule_message: &str) -> Result<(), IntakeError> {
     if parts.iter().all(|part| part.kind != PartKind::Content) {
         return Err(IntakeError::new(no_rule_message, "publish a file that has one"));
     }
@@ -197,7 +197,7 @@ pub(super) fn find_header_end(text: &str, gaps: impl Iterator<Item = Range<usize
 pub(super) fn check_size_and_characters(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
     // Check the size again: files from other hubs have not passed this hub's import limits.
     if text.len() > FILE_BYTES_MAX {
-        return Err(too_many_error("MiB", FILE_BYTES_MAX >> 20));
+        return Err(limit_exceeded_error("MiB", FILE_BYTES_MAX >> 20));
     }
     let is_lone_return = |at: usize, c: char| c == '\r' && text.as_bytes().get(at + 1) != Some(&b'\n');
     let refused = text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c));
@@ -206,7 +206,7 @@ pub(super) fn check_size_and_characters(text: &str, is_refused: fn(char) -> bool
     Err(RuleError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").to_intake_error(text))
 }
 
-pub(super) fn too_many_error(what: &str, limit: usize) -> IntakeError {
+pub(super) fn limit_exceeded_error(what: &str, limit: usize) -> IntakeError {
     IntakeError::new(format!("it has more than {limit} {what}"), "publish it in parts")
 }
 

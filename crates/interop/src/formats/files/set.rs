@@ -138,7 +138,7 @@ impl RuleSet {
 
         // Find the rules to omit, including those that depend on an omitted one.
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = omit_dependents(&parts, parts.iter().map(|part| find_omission_reason(part)).collect());
+        let reasons = propagate_omission_reasons(&parts, parts.iter().map(|part| find_omission_reason(part)).collect());
 
         let mut out = String::new();
         let mut header = "";
@@ -154,7 +154,7 @@ impl RuleSet {
             }
 
             // Make the rule's references to other rules use their new names.
-            edits.extend(Self::rename_sigma_references(item, &names));
+            edits.extend(Self::build_sigma_reference_edits(item, &names));
 
             // The file's header, with its licence, goes above the first rule that is included.
             out.push_str(&format!("---\n# {source}\n"));
@@ -170,10 +170,10 @@ impl RuleSet {
     }
 
     /// Returns the edits that make a rule refer to other rules by their new `names`.
-    fn rename_sigma_references(item: &sigma::SigmaItem, names: &BTreeMap<&str, SigmaNameUse>) -> Vec<Edit> {
+    fn build_sigma_reference_edits(item: &sigma::SigmaItem, names: &BTreeMap<&str, SigmaNameUse>) -> Vec<Edit> {
         item.references
             .iter()
-            .filter_map(|reference| rename_reference(&reference.text, &reference.range, names))
+            .filter_map(|reference| build_reference_edit(&reference.text, &reference.range, names))
             .collect()
     }
 
@@ -198,7 +198,7 @@ impl RuleSet {
     }
 
     /// Why the set must omit a YARA rule or import, ignoring its dependencies.
-    fn find_yara_omission_reason(&mut self, item: &yara::YaraItem) -> Option<String> {
+    fn reserve_externals_or_explain_omission(&mut self, item: &yara::YaraItem) -> Option<String> {
         if let Some(reason) = find_omission_reason(&item.part) {
             return Some(reason);
         }
@@ -234,7 +234,7 @@ impl RuleSet {
 
             let required_globals = if planned.is_early { &[] } else { globals.as_slice() };
             let mut edits = build_yara_edits(planned.item, planned.name_in_set, &names, required_globals);
-            edits.extend(self.remove_repeated_import(planned.item));
+            edits.extend(self.deduplicate_import(planned.item));
             append_with_edits(&mut out, text, part.range.clone(), edits);
             end_line(&mut out);
         }
@@ -244,9 +244,9 @@ impl RuleSet {
     /// Decides which items to omit, and in which order to write them. Reserves the external names that they use.
     fn plan_yara_items<'a>(&mut self, items: &'a [yara::YaraItem], names: &'a [String]) -> Vec<PlannedYaraItem<'a>> {
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = omit_dependents(&parts, items.iter().map(|item| self.find_yara_omission_reason(item)).collect());
+        let reasons = propagate_omission_reasons(&parts, items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect());
 
-        let decisions = reasons.into_iter().zip(find_early_items(items));
+        let decisions = reasons.into_iter().zip(flag_items_to_emit_first(items));
         let mut plan = Vec::with_capacity(items.len());
         for ((item, name_in_set), (omission_reason, is_early)) in items.iter().zip(names).zip(decisions) {
             plan.push(PlannedYaraItem { item, name_in_set, omission_reason, is_early });
@@ -258,7 +258,7 @@ impl RuleSet {
     }
 
     /// Records an import, and returns the edit that removes it if the set already has it.
-    fn remove_repeated_import(&mut self, item: &yara::YaraItem) -> Option<Edit> {
+    fn deduplicate_import(&mut self, item: &yara::YaraItem) -> Option<Edit> {
         let is_repeated = item.part.kind == PartKind::Import && !self.imported.insert(item.part.name.clone());
         is_repeated.then(|| (item.name.clone(), String::new()))
     }
@@ -271,12 +271,12 @@ impl RuleSet {
 
         let name = item.part.name.as_str();
         let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
-        self.claim_name(name, 0, |attempt| append_suffix(stem, uuid, attempt))
+        self.claim_name(name, 0, |attempt| append_uuid_suffix(stem, uuid, attempt))
     }
 }
 
 /// Returns the edit that updates a reference, if its rule has another name in the set.
-fn rename_reference(name: &str, range: &Range<usize>, names: &BTreeMap<&str, SigmaNameUse>) -> Option<Edit> {
+fn build_reference_edit(name: &str, range: &Range<usize>, names: &BTreeMap<&str, SigmaNameUse>) -> Option<Edit> {
     let target = names.get(name).filter(|target| target.name_in_set != name)?;
     Some((range.clone(), target.name_in_set.clone()))
 }
@@ -286,7 +286,7 @@ fn find_global_rules(items: &[yara::YaraItem]) -> Vec<usize> {
 }
 
 /// For each item, whether it is a header, an import, a global rule, or a rule that a global rule depends on.
-fn find_early_items(items: &[yara::YaraItem]) -> Vec<bool> {
+fn flag_items_to_emit_first(items: &[yara::YaraItem]) -> Vec<bool> {
     let mut is_early: Vec<bool> =
         items.iter().map(|item| item.part.kind != PartKind::Content || item.global.is_some()).collect();
 
@@ -366,7 +366,7 @@ fn find_omission_reason(part: &FilePart) -> Option<String> {
 }
 
 /// Extends `reasons` to all parts that transitively depend on an omitted part.
-fn omit_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
+fn propagate_omission_reasons(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
     let users = index_dependents(parts.iter().copied());
     let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
     while let Some(position) = open.pop() {
@@ -396,15 +396,15 @@ fn push_comments(out: &mut String, lines: &str) {
 fn derive_sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     match uuid::Uuid::try_parse(name) {
         Ok(_) => derive_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
-        Err(_) if sigma::resembles_id(&append_suffix(name, uuid, 0)) => {
-            append_suffix(&format!("{name}_rule"), uuid, attempt)
+        Err(_) if sigma::resembles_id(&append_uuid_suffix(name, uuid, 0)) => {
+            append_uuid_suffix(&format!("{name}_rule"), uuid, attempt)
         }
-        Err(_) => append_suffix(name, uuid, attempt),
+        Err(_) => append_uuid_suffix(name, uuid, attempt),
     }
 }
 
 /// Appends a suffix derived from the object's UUID, as in `name_1a2b3c4d`.
-fn append_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+fn append_uuid_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     let [a, b, c, d, ..] = uuid.0;
     format!("{name}_{:08x}", u32::from_be_bytes([a, b, c, d]).wrapping_add(attempt))
 }

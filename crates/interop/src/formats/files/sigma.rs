@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
-    find_header_end, propagate_rule_errors, too_many_error,
+    find_header_end, require_rules_and_propagate_errors, limit_exceeded_error,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
@@ -46,7 +46,7 @@ fn find_raw_value<'t>(text: &'t str, key: &str) -> Option<&'t str> {
 pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     check_size_and_characters(text, is_forbidden_character)?;
     if text.lines().filter(|line| is_document_separator(line)).count() > PARTS_MAX {
-        return Err(too_many_error("rules", PARTS_MAX));
+        return Err(limit_exceeded_error("rules", PARTS_MAX));
     }
 
     // Comments at the end of the file belong to the last rule.
@@ -57,7 +57,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
 
     resolve_references(&mut items);
     mark_circular_correlations_unloadable(&mut items);
-    propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
+    require_rules_and_propagate_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
 }
 
@@ -89,7 +89,7 @@ fn parse_documents(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
         // Bound the work of resolving references later.
         references += item.references.len();
         if references > REFERENCES_MAX {
-            return Err(too_many_error("references between rules", REFERENCES_MAX));
+            return Err(limit_exceeded_error("references between rules", REFERENCES_MAX));
         }
         file.items.push(item);
         start = document.end;
@@ -135,7 +135,7 @@ impl SigmaFileParser<'_> {
             self.previous = None;
             item.part.fault = Some(fault);
         }
-        check_byte_order_marks(&mut item.part, source);
+        mark_unloadable_if_bom(&mut item.part, source);
 
         // Without a parse tree, take the title and the values from the raw text.
         if !is_parsed {
@@ -149,14 +149,14 @@ impl SigmaFileParser<'_> {
 
     /// Lints a YAML document and fills in its item. It is a template, a correlation, a filter or a detection rule.
     fn lint_document_into_item(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
-        read_metadata(&mut item.part, &root);
-        lint::check_document(&root)?;
+        record_title_labels_and_values(&mut item.part, &root);
+        lint::check_document_structure(&root)?;
 
-        let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
+        let names = ["id", "name"].into_iter().filter_map(|key| root.get_non_null(key));
         item.names = names.map(|node| read_rule_name(self.text, node)).collect::<Result<_, _>>()?;
-        item.has_id = root.get("id").is_some();
+        item.has_id = root.get_non_null("id").is_some();
 
-        if root.get("action").is_some() {
+        if root.get_non_null("action").is_some() {
             return self.apply_action(item, root);
         }
         if is_correlation_or_filter(&root) {
@@ -170,7 +170,7 @@ impl SigmaFileParser<'_> {
 
     /// Reads a document with an `action`, which sets or clears the template, or repeats the previous rule.
     fn apply_action(&mut self, item: &mut SigmaItem, root: YamlNode) -> Result<(), RuleError> {
-        let Some(action) = root.get("action") else { return Ok(()) };
+        let Some(action) = root.get_non_null("action") else { return Ok(()) };
         let offset = action.at;
 
         // `global` adds its keys to each rule that follows, until a `reset`.
@@ -197,7 +197,7 @@ impl SigmaFileParser<'_> {
         require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
         lint_rule(&mut item.part, &root)?;
 
-        root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut item.part.name);
+        root.get_non_null("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut item.part.name);
         if detection::has_aggregation(&root) {
             item.part.unmet_requirement = Some(UnmetRequirement::Aggregation);
         }
@@ -221,7 +221,7 @@ impl SigmaFileParser<'_> {
         item.part.unmet_requirement =
             inherited.filter(|requirement| matches!(requirement, UnmetRequirement::Aggregation));
 
-        let mut rule = self.budget.clone_node(previous, action_offset)?;
+        let mut rule = self.budget.clone_node_within_budget(previous, action_offset)?;
         rule.merge(changes)?;
         Ok(rule)
     }
@@ -233,9 +233,9 @@ impl SigmaFileParser<'_> {
         let Some(template) = template else { return Ok(()) };
 
         let is_set = |key: &str| template.members().iter().any(|(member, _)| member.text() == Some(key));
-        let own_names = ["id", "name"].into_iter().filter(|key| root.get(key).is_some()).zip(&item.names);
+        let own_names = ["id", "name"].into_iter().filter(|key| root.get_non_null(key).is_some()).zip(&item.names);
         item.overridden = own_names.filter(|(key, _)| is_set(key)).map(|(_, name)| name.text.clone()).collect();
-        root.merge(self.budget.clone_node(template, root.at)?)
+        root.merge(self.budget.clone_node_within_budget(template, root.at)?)
     }
 }
 
@@ -246,7 +246,7 @@ fn may_affect_other_rules(part: &FilePart, source: &str) -> bool {
 }
 
 /// Marks a rule as unloadable if one of its lines begins with a byte order mark.
-fn check_byte_order_marks(part: &mut FilePart, source: &str) {
+fn mark_unloadable_if_bom(part: &mut FilePart, source: &str) {
     if let Some((at, _)) = lines_with_offsets(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
         let fault = RuleError::new(part.range.start + at, "a line begins with a byte order mark", "remove it");
         part.set_unloadable(fault);
@@ -254,7 +254,7 @@ fn check_byte_order_marks(part: &mut FilePart, source: &str) {
 }
 
 fn is_correlation_or_filter(root: &YamlNode) -> bool {
-    root.get("correlation").is_some() || root.get("filter").is_some()
+    root.get_non_null("correlation").is_some() || root.get_non_null("filter").is_some()
 }
 
 /// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
@@ -313,16 +313,16 @@ fn split_documents(text: &str, start: usize) -> Vec<Range<usize>> {
 }
 
 /// Reads the title, labels and values of a document.
-fn read_metadata(part: &mut FilePart, root: &YamlNode) {
-    root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut part.name);
+fn record_title_labels_and_values(part: &mut FilePart, root: &YamlNode) {
+    root.get_non_null("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut part.name);
     for (key, value) in root.members() {
-        let texts = value.items().iter().filter_map(YamlNode::text);
+        let texts = value.list_items_or_self().iter().filter_map(YamlNode::text);
         match key.text().unwrap_or_default() {
             "tags" => {
-                texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.read_handling_field(name, tag))
+                texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.record_handling_field(name, tag))
             }
             "id" | "detection" => add_values(part, value),
-            key => texts.for_each(|text| part.read_handling_field(key, text)),
+            key => texts.for_each(|text| part.record_handling_field(key, text)),
         }
     }
 }
@@ -338,9 +338,9 @@ fn add_values(part: &mut FilePart, node: &YamlNode) {
 
 /// Finds the rules that a correlation or filter names.
 fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleError> {
-    item.is_filter = root.get("correlation").is_none();
-    let Some(section) = root.get("correlation").or(root.get("filter")) else { return Ok(()) };
-    let rules = section.get("rules").map_or(&[][..], YamlNode::items);
+    item.is_filter = root.get_non_null("correlation").is_none();
+    let Some(section) = root.get_non_null("correlation").or(root.get_non_null("filter")) else { return Ok(()) };
+    let rules = section.get_non_null("rules").map_or(&[][..], YamlNode::list_items_or_self);
 
     // A filter for `any` rule would also apply to the rules of other files.
     if item.is_filter && rules.iter().all(|rule| rule.text().is_some_and(|rule| rule.eq_ignore_ascii_case("any"))) {
@@ -351,7 +351,7 @@ fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Resu
     collect_listed_references(text, item, section, rules)?;
 
     // A correlation's condition can be an expression of rule names.
-    match section.get("condition") {
+    match section.get_non_null("condition") {
         Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
         _ => Ok(()),
     }
@@ -379,7 +379,7 @@ fn collect_listed_references(
 
 /// Lists the rule names in a correlation's field aliases.
 fn list_aliased_rules(correlation: &YamlNode) -> impl Iterator<Item = &YamlNode> {
-    let aliases = correlation.get("aliases").map(YamlNode::members).unwrap_or_default();
+    let aliases = correlation.get_non_null("aliases").map(YamlNode::members).unwrap_or_default();
     aliases.iter().flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule)
 }
 

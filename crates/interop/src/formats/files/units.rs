@@ -42,7 +42,7 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
         let fields = [
             ("name", if part.kind == PartKind::Content { part.name.as_str() } else { "" }),
             ("needs", &format_dependencies(part, &ids)),
-            ("mentions", &extract_mentions(if has_mentions { &part.values } else { "" })),
+            ("mentions", &extract_indicators_and_uuids(if has_mentions { &part.values } else { "" })),
             ("text", text),
             ("base64", document.base64.as_deref().unwrap_or_default()),
         ];
@@ -124,7 +124,7 @@ fn derive_part_ids(parts: &[FilePart], object: ObjectUuid) -> Vec<ObjectUuid> {
 
 /// The addresses, domains, hashes and ids in a rule's values. They are indexed for search, and less restricted parts may not repeat
 /// them. File names are omitted, because unrelated rules share them.
-fn extract_mentions(values: &str) -> String {
+fn extract_indicators_and_uuids(values: &str) -> String {
     let found = values.lines().flat_map(indicators).filter(|found| found.type_name != "filename");
     let ids =
         values.lines().filter(|value| value.contains('-') && uuid::Uuid::try_parse(value).is_ok()).map(str::to_owned);
@@ -136,7 +136,7 @@ fn build_text_attribute(place: &[PathStep], key: &str, text: &str) -> Attribute 
 }
 
 /// Rebuilds the document from units. Also returns the number of rules omitted because a dependency is missing.
-pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usize), RebuildError> {
+pub(super) fn rebuild_wrapped_file(kind: FileKind, units: &Units) -> Result<(WrappedFile, usize), RebuildError> {
     let mut document = WrappedFile { kind, ..WrappedFile::default() };
     let mut parts = VisibleParts::default();
     let object = units.first().and_then(|container| container.uuid);
@@ -235,7 +235,7 @@ impl VisibleParts {
 
 /// Rebuilds the file from units; `None` if all of it is withheld.
 pub fn file_of(kind: FileKind, units: &Units) -> Option<Vec<u8>> {
-    Some(rebuild(kind, units).ok()?.0.file_bytes()?.into_owned())
+    Some(rebuild_wrapped_file(kind, units).ok()?.0.decode_file_bytes()?.into_owned())
 }
 
 #[cfg(test)]
@@ -254,6 +254,6 @@ mod tests {
             marking: Marking::new(Tlp::Green),
             attributes: vec![build_text_attribute(&place, "needs", &"a ".repeat(5_000_000))],
         }]);
-        assert_eq!(rebuild(FileKind::Yara, &units).err(), Some(RebuildError::Overfull));
+        assert_eq!(rebuild_wrapped_file(FileKind::Yara, &units).err(), Some(RebuildError::Overfull));
     }
 }

@@ -48,7 +48,7 @@ impl CopyBudget {
     }
 
     /// Clones a node and charges it to the budget. `at` is the offset for errors.
-    pub(super) fn clone_node(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleError> {
+    pub(super) fn clone_node_within_budget(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleError> {
         // Skip the estimate once the budget is spent, because it walks the whole node.
         self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.estimate_bytes()) };
         if self.0 == 0 {
@@ -60,7 +60,7 @@ impl CopyBudget {
 }
 
 impl YamlNode {
-    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+    pub(super) fn get_non_null(&self, key: &str) -> Option<&Self> {
         let member = self.members().iter().rfind(|(name, _)| name.text() == Some(key));
         member.map(|(_, value)| value).filter(|node| !matches!(node.value, YamlValue::Null))
     }
@@ -70,7 +70,7 @@ impl YamlNode {
     }
 
     /// The items of a list, or else the node itself.
-    pub(super) fn items(&self) -> &[Self] {
+    pub(super) fn list_items_or_self(&self) -> &[Self] {
         if let YamlValue::List(items) = &self.value { items } else { std::slice::from_ref(self) }
     }
 
@@ -168,7 +168,7 @@ fn parse_with_repairs(source: &str, start: usize, budget: &mut CopyBudget) -> Re
             Err(fault) => fault,
         };
 
-        let joined = reader.misindented.and_then(|(at, is_quoted)| dialect::join_lines(&source, at, is_quoted));
+        let joined = reader.misindented.and_then(|(at, is_quoted)| dialect::join_underindented_lines(&source, at, is_quoted));
         drop(reader);
         let Some(joined) = joined else { return Err(first_fault.unwrap_or(fault)) };
         source = Cow::Owned(joined);
@@ -242,23 +242,23 @@ impl<'t> YamlReader<'t> {
     fn next_event(&mut self) -> Result<(Event<'t>, usize), RuleError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
-                let at = self.find_byte_offset(&span.start);
+                let at = self.seek_byte_offset(&span.start);
 
                 // Tabs are allowed inside quoted and block scalars, so remember where those are.
                 if matches!(&event, Event::Scalar(_, style, ..) if *style != ScalarStyle::Plain) {
-                    let end = self.find_byte_offset(&span.end);
+                    let end = self.seek_byte_offset(&span.end);
                     self.texts.push(at..end);
                 }
 
                 // The event does not say whether a list or map is written in brackets.
                 if matches!(&event, Event::SequenceStart(..) | Event::MappingStart(..)) {
-                    let end = self.find_byte_offset(&span.end);
+                    let end = self.seek_byte_offset(&span.end);
                     self.opens_flow = self.source.get(at..end).is_some_and(|start| start.contains(['[', '{']));
                 }
                 Ok((event, self.start + at))
             }
             Some(Err(error)) => {
-                let at = self.find_byte_offset(error.marker());
+                let at = self.seek_byte_offset(error.marker());
                 let cause = error.info();
 
                 // Remember an indentation error, and whether it is in a quoted string, so that the lines there can
@@ -270,7 +270,7 @@ impl<'t> YamlReader<'t> {
         }
     }
 
-    fn find_byte_offset(&mut self, marker: &Marker) -> usize {
+    fn seek_byte_offset(&mut self, marker: &Marker) -> usize {
         let (index, offset) = self.last;
         let wanted = marker.index();
         let (before, after) = self.source.split_at_checked(offset).unwrap_or_default();
@@ -290,7 +290,7 @@ impl<'t> YamlReader<'t> {
 
         let (value, anchor) = match event {
             // Inside `[..]` or `{..}`, parsers disagree on where such an unquoted value ends.
-            Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::ends_early_in_flow(&text) => {
+            Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::needs_quotes_in_flow(&text) => {
                 return Err(invalid_yaml_error(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
             // The type of an unquoted scalar follows from its form.
@@ -334,14 +334,14 @@ impl<'t> YamlReader<'t> {
                 "an anchor needs a name of its own, of letters, digits, `_` and `-`",
             ));
         }
-        self.anchors.insert(anchor, self.budget.clone_node(node, node.at)?);
+        self.anchors.insert(anchor, self.budget.clone_node_within_budget(node, node.at)?);
         Ok(())
     }
 
     /// Copies the value of an anchor, within the limits on size and depth.
     fn expand_alias(&mut self, anchor: usize, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
         let original = self.anchors.get(&anchor).ok_or_else(|| invalid_yaml_error(at, "an alias refers to itself"))?;
-        let copy = self.budget.clone_node(original, at)?;
+        let copy = self.budget.clone_node_within_budget(original, at)?;
 
         self.aliased += copy.count_descendants();
         if self.aliased > ALIASED_MAX {
@@ -378,8 +378,8 @@ impl<'t> YamlReader<'t> {
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
             match name.ok_or_else(|| invalid_yaml_error(key.at, "a key must be a name"))? {
                 "<<" if !key.has_type(ScalarType::Merge) => members.push((key, value)),
-                "<<" if value.items().iter().all(YamlNode::is_map) => {
-                    merged.extend(value.items().iter().rev().flat_map(YamlNode::members).cloned());
+                "<<" if value.list_items_or_self().iter().all(YamlNode::is_map) => {
+                    merged.extend(value.list_items_or_self().iter().rev().flat_map(YamlNode::members).cloned());
                 }
                 "<<" => return Err(invalid_yaml_error(value.at, "`<<` needs a map")),
                 _ => members.push((key, value)),

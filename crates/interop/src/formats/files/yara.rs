@@ -25,7 +25,7 @@ use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, append_with_edits, check_rule_size,
-    check_size_and_characters, find_header_end, propagate_rule_errors, too_many_error,
+    check_size_and_characters, find_header_end, require_rules_and_propagate_errors, limit_exceeded_error,
 };
 use crate::formats::intake::IntakeError;
 use condition_token::ConditionToken;
@@ -51,7 +51,7 @@ pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
 }
 
 /// The text before and after the first rule of a text.
-pub(super) fn comments_around_rule(text: &str) -> String {
+pub(super) fn extract_text_around_rule(text: &str) -> String {
     let code =
         extent::find_next_item_extent(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
@@ -134,9 +134,9 @@ impl<'t> YaraFileParser<'t> {
     fn add_item(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let Some(name) = extent.name else {
             return if extent.is_directive {
-                self.add_directive(part, extent)
+                self.add_import_directive(part, extent)
             } else {
-                self.add_stray_code(&part, extent)
+                self.extend_previous_invalid_rule(&part, extent)
             };
         };
 
@@ -166,16 +166,16 @@ impl<'t> YaraFileParser<'t> {
     /// Refuses a file with too many rules or references.
     fn check_limits(&self) -> Result<(), IntakeError> {
         if self.items.len() > PARTS_MAX {
-            return Err(too_many_error("rules", PARTS_MAX));
+            return Err(limit_exceeded_error("rules", PARTS_MAX));
         }
         if self.references > REFERENCES_MAX {
-            return Err(too_many_error("references between rules", REFERENCES_MAX));
+            return Err(limit_exceeded_error("references between rules", REFERENCES_MAX));
         }
         Ok(())
     }
 
     /// Adds code outside any rule to the invalid rule before it, which a stray `}` ended early. Fails if there is none.
-    fn add_stray_code(&mut self, part: &FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+    fn extend_previous_invalid_rule(&mut self, part: &FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let Some(previous) = self.items.last_mut().filter(|last| last.part.fault.is_some()) else {
             return Err(find_stray_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start)));
         };
@@ -186,7 +186,7 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
-    fn parse(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleError> {
+    fn parse_single_component(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleError> {
         check_rule_size(code)?;
         // The parser counts each bracket twice.
         let limits = Params::default()
@@ -205,8 +205,8 @@ impl<'t> YaraFileParser<'t> {
         }
     }
 
-    fn add_directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
-        let YaraFileComponent::Import(import) = self.parse(&extent.code, &[])? else {
+    fn add_import_directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+        let YaraFileComponent::Import(import) = self.parse_single_component(&extent.code, &[])? else {
             let hint = "publish the included files themselves, or paste their rules in";
             let cause = "`include` names a file that other hubs do not have";
             return Err(RuleError::new(extent.code.start, cause, hint));
@@ -236,10 +236,10 @@ impl<'t> YaraFileParser<'t> {
         // Bound the condition's complexity before the recursive parser sees it.
         let condition = tokens_after_condition_keyword(&code);
         extent::check_condition_depth(condition)?;
-        let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
+        let YaraFileComponent::Rule(rule) = self.parse_single_component(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
-        read_labels_and_values(&mut item.part, &rule);
+        record_labels_and_values(&mut item.part, &rule);
         self.check_rule_name(&rule, item.name.start)?;
 
         self.link_condition(item, &rule, extent.code.start, condition)?;
@@ -383,14 +383,14 @@ impl<'t> YaraFileParser<'t> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
         if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
-            return Err(too_many_error("references between rules", REFERENCES_MAX));
+            return Err(limit_exceeded_error("references between rules", REFERENCES_MAX));
         }
         for item in &mut self.items {
             if item.part.kind == PartKind::Content && item.global.is_none() {
                 item.part.needs.extend(&globals);
             }
         }
-        propagate_rule_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
+        require_rules_and_propagate_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
         Ok(self.items)
     }
 }
@@ -416,21 +416,21 @@ fn mask_underscores(text: &str, code: &Range<usize>, condition: &[Token<'_>]) ->
 }
 
 /// Reads the labels and values of a rule.
-fn read_labels_and_values(part: &mut FilePart, rule: &Rule) {
+fn record_labels_and_values(part: &mut FilePart, rule: &Rule) {
     for field in &rule.metadatas {
         let value = match &field.value {
             MetadataValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
             MetadataValue::Integer(number) => number.to_string(),
             MetadataValue::Boolean(flag) => flag.to_string(),
         };
-        part.read_handling_field(&field.name, &value);
+        part.record_handling_field(&field.name, &value);
         if matches!(field.value, MetadataValue::Bytes(_)) && value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             part.add_value(&value);
         }
     }
 
     for tag in rule.tags.iter().filter(|tag| tag.tag.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tlp"))) {
-        part.read_handling_field("tlp", &tag.tag);
+        part.record_handling_field("tlp", &tag.tag);
     }
 
     for variable in &rule.variables {

@@ -10,7 +10,7 @@ use cresset_protocol::ids::GroupId;
 pub use crate::values::intake_error::{IntakeError, Position};
 pub use encoding::decode;
 pub use sample::FileSample;
-pub(crate) use sample::is_empty_json_or_xml;
+pub(crate) use sample::is_blank_or_json_or_xml;
 pub use summary::{Amendment, IntakeSummary, StatedLabel};
 
 pub use self::{

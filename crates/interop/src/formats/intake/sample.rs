@@ -43,7 +43,7 @@ impl<'a> FileSample<'a> {
 }
 
 /// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
-pub(crate) fn is_empty_json_or_xml(text: &[u8]) -> bool {
+pub(crate) fn is_blank_or_json_or_xml(text: &[u8]) -> bool {
     match text.trim_ascii_start() {
         [] | [b'{' | b'<', ..] => !text.starts_with(b"{\\rtf"),
         [b'[', rest @ ..] => matches!(rest.trim_ascii_start().first(), None | Some(b'{' | b'[' | b']' | b'"')),

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::events::{Event, ObjectWriter, read_events};
 use super::labels::not_intelmq_error;
 use crate::formats::format::ParseError;
-use crate::formats::indicator::derived_uuid;
+use crate::formats::indicator::derive_name_based_uuid;
 use crate::formats::intake::IntakeError;
 use crate::values::json::Value;
 use crate::values::labelling::Label;
@@ -196,7 +196,7 @@ impl GroupedEvents {
             // Chain the UUIDs, because two batches of a file can have identical events.
             let mut uuid = namespace;
             for events in lists {
-                uuid = derived_uuid(&uuid, &events.json);
+                uuid = derive_name_based_uuid(&uuid, &events.json);
                 let batch = Batch { uuid, timestamp: None, feed: feed.clone(), default_tlp: None, notify: None };
                 document.extend([batch.write_with_skipped(&events.json, skipped.take().as_deref()).as_str(), "\n"]);
             }

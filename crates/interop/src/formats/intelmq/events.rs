@@ -36,7 +36,7 @@ pub struct Event {
 /// Fails for invalid JSON (unless each line is one event), or if an invalid event restricts the whole file.
 pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, String>)) -> Result<(), IntakeError> {
     let mut restricting = None;
-    read_raw_events(text, |line, raw, event| {
+    for_each_event_with_text(text, |line, raw, event| {
         if let (Err(cause), None) = (&event, &restricting)
             && restricts_document(raw)
         {
@@ -57,7 +57,7 @@ fn restricts_document(raw: &[u8]) -> bool {
     signs.is_about_document && (signs.suspected.is_some() || signs.tlp > Some(Tlp::Clear))
 }
 
-fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event, String>)) -> Result<(), IntakeError> {
+fn for_each_event_with_text(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event, String>)) -> Result<(), IntakeError> {
     if is_nd_json(text) {
         for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
             if let Err(error) = for_each_value(line, |value| visit(number, value.raw.as_bytes(), Event::read(value))) {
@@ -70,7 +70,7 @@ fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event
     let mut line = 1;
     let mut counted = 0;
     let read = for_each_value(text, |value| {
-        let offset = json::offset_in(text, value.raw);
+        let offset = json::find_token_offset(text, value.raw);
         line += text.get(counted..offset).unwrap_or_default().iter().filter(|byte| **byte == b'\n').count();
         counted = offset;
         visit(line, value.raw.as_bytes(), Event::read(value));
@@ -123,7 +123,7 @@ impl Event {
     fn from_flat_object(event: &Value<'_>) -> Result<Self, String> {
         check_event(event)?;
         let feed = read_feed_name(event).map(Cow::into_owned);
-        let mut victim_country = victim_country(event);
+        let mut victim_country = read_victim_country(event);
         if victim_country.is_some() && !is_routable(event) {
             victim_country = None;
         }
@@ -169,7 +169,7 @@ pub(super) fn read_feed_name<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
 }
 
 /// The country of the source, if that is a victim.
-pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
+pub(super) fn read_victim_country(event: &Value<'_>) -> Option<Country> {
     let code = event.text_at("source.geolocation.cc")?;
     if HostRole::from_event(event) != HostRole::Victim {
         return None;

@@ -19,7 +19,7 @@ use crate::formats::indicator::{Indicator, indicators};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
 use crate::values::json::{self, RebuiltMember, quote_json_string};
-use crate::values::labelling::{condition_tags, to_four_level_tlp};
+use crate::values::labelling::{format_condition_tags, to_four_level_tlp};
 use crate::values::observable::Observable;
 
 /// Emits each event of a view as one line of JSON, in a stable order. `hub` is the origin, if it may be disclosed.
@@ -72,7 +72,7 @@ fn export_stored_events(view: &VerifiedView, emit: EmitEvent<'_>) -> Result<(), 
     let is_notification = container.as_deref().is_some_and(is_notification);
     json::each_member(view.units(), &[EVENTS], |member: RebuiltMember| {
         let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
-        emit(uuid, write_stored_event(&member, is_notification)?);
+        emit(uuid, convert_stored_event(&member, is_notification)?);
         Ok(())
     })?;
     Ok(())
@@ -88,7 +88,7 @@ fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'
 
     let mut skipped = 0;
     for indicator in indicators(schema, view) {
-        let Some(mut event) = write_indicator_event(&indicator) else {
+        let Some(mut event) = convert_indicator_to_event(&indicator) else {
             skipped += 1;
             continue;
         };
@@ -108,7 +108,7 @@ fn read_first_text(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -
     Some(text.into_owned())
 }
 
-fn write_stored_event(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
+fn convert_stored_event(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
     let stored = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
     let mut event = EventLineWriter::default();
     for (key, value) in stored.fields() {
@@ -145,7 +145,7 @@ fn convert_generalised_field(key: &str, form: CoarserForm, token: &str) -> (Stri
 
 /// Converts an indicator to an IntelMQ event. Returns `None` if it is not for detection, or IntelMQ has no field
 /// for it.
-fn write_indicator_event(indicator: &Indicator) -> Option<EventLineWriter> {
+fn convert_indicator_to_event(indicator: &Indicator) -> Option<EventLineWriter> {
     let fields: Vec<_> = indicator.observables.iter().flat_map(observable_to_fields).collect();
     if fields.is_empty() || !indicator.to_detect {
         return None;
@@ -190,7 +190,7 @@ fn write_times_and_comment(event: &mut EventLineWriter, indicator: &Indicator) {
 /// IntelMQ has a field for TLP only, so PAP and other conditions become tags.
 fn write_marking(event: &mut EventLineWriter, marking: &Marking) {
     event.add_string_field("tlp", write_labels(marking).labels);
-    let tags = [marking.pap.label().to_owned()].into_iter().chain(condition_tags(marking));
+    let tags = [marking.pap.label().to_owned()].into_iter().chain(format_condition_tags(marking));
     event.add_json_field(TAGS, &serde_json::Value::from_iter(tags).to_string());
 }
 

@@ -87,7 +87,7 @@ impl Format for IntelMqFormat {
         for_each_batch(document, |whole, batch, events| {
             let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
             let uuid = Some(batch.uuid);
-            let label = find_widest_label(&batch, events);
+            let label = find_least_restrictive_label(&batch, events);
             summaries.push(IntakeSummary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
             Ok(())
         })?;
@@ -191,12 +191,12 @@ fn for_each_batch(
 }
 
 fn invalid_batch_error(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
-    let offset = json::offset_in(text, value.raw);
+    let offset = json::find_token_offset(text, value.raw);
     IntakeError::new(cause, "correct it there, or publish the events without their batch").with_position(text, offset)
 }
 
 /// The least restrictive label of the events, or `Absent` if any event has none, so that a label can be added.
-fn find_widest_label(batch: &Batch, events: &Value<'_>) -> StatedLabel {
+fn find_least_restrictive_label(batch: &Batch, events: &Value<'_>) -> StatedLabel {
     let mut widest = None;
     for event in events.members() {
         let handling = read_event_labels(&event, &mut Vec::new());

@@ -77,7 +77,7 @@ impl FieldType {
 
     /// Checks a value, returning the expected type on error. Like IntelMQ, accepts quoted numbers and ignores empty values.
     pub(super) fn validate_value(self, value: &Value<'_>) -> Result<(), &'static str> {
-        if self == Self::Any || is_empty(value) {
+        if self == Self::Any || is_empty_or_placeholder(value) {
             return Ok(());
         }
 
@@ -118,7 +118,7 @@ pub(super) fn is_host_name(text: &str) -> bool {
     if text.is_ascii() { is_plain && text.parse::<IpAddr>().is_err() } else { DomainName::read(text).is_some() }
 }
 
-pub(super) fn is_empty(value: &Value<'_>) -> bool {
+pub(super) fn is_empty_or_placeholder(value: &Value<'_>) -> bool {
     value.kind == Kind::Scalar && matches!(value.raw, "null" | "\"\"" | "\"-\"" | "\"N/A\"")
 }
 

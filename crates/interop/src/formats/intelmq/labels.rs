@@ -3,13 +3,13 @@
 use cresset_protocol::limits::ATTRIBUTES_MAX;
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
-use super::harmonization::{TAGS, is_empty};
+use super::harmonization::{TAGS, is_empty_or_placeholder};
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::signs;
 use crate::values::json::{self, JsonError, JsonErrorKind, Value};
 use crate::values::labelling::{
     Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels,
-    choose_tlp_to_write, fold_case_and_spaces, four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
+    choose_tlp_to_write, lowercase_and_remove_whitespace, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
@@ -17,7 +17,7 @@ use crate::values::labelling::{
 /// # Errors
 /// The input is not strict JSON, or contains a value that is not an event.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
-    if has_event_per_line(native) { read_ndjson_markings(native) } else { read_document(&json::parse(native)?) }
+    if has_event_per_line(native) { read_ndjson_markings(native) } else { read_document_labels(&json::parse(native)?) }
 }
 
 /// Whether a document looks like several events, one per line.
@@ -40,7 +40,7 @@ pub(super) fn is_event(value: &Value<'_>) -> bool {
     })
 }
 
-pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
+pub(crate) fn read_document_labels(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let mut warnings = Vec::new();
     if let Some(events) = document.as_slice() {
         let markings = events.iter().map(|event| read_event_marking(event, &mut warnings)).collect::<Result<_, _>>()?;
@@ -90,8 +90,8 @@ fn read_event_marking(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<
 /// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
 pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut collector = LabelCollector::new("event", warnings);
-    read_tlp_field(&mut collector, event);
-    read_tag_list(&mut collector, event);
+    collect_tlp_label(&mut collector, event);
+    collect_tag_labels(&mut collector, event);
 
     for (key, field) in event.fields() {
         let is_free_text = key.starts_with("extra.") || matches!(key, "comment" | "event_description.text");
@@ -103,7 +103,7 @@ pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) 
 }
 
 /// Reads an event's `tlp`. One that is not text holds the event for review.
-fn read_tlp_field(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
+fn collect_tlp_label(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
     let Some(tlp) = event.get("tlp").filter(|tlp| tlp.raw != "null") else { return };
     match tlp.text() {
         Some(colour) => collector.add_label(Label::from_colour(&colour), &colour),
@@ -112,13 +112,13 @@ fn read_tlp_field(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
 }
 
 /// Reads an event's tags. If they are not a list, the event is held for review.
-fn read_tag_list(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
-    let Some(tags) = event.get(TAGS).filter(|tags| !is_empty(tags)) else { return };
+fn collect_tag_labels(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
+    let Some(tags) = event.get(TAGS).filter(|tags| !is_empty_or_placeholder(tags)) else { return };
     if !tags.raw.starts_with('[') {
         return collector.hold_as_malformed(TAGS);
     }
     for tag in tags.members() {
-        read_tag(collector, &tag);
+        collect_tag_and_role(collector, &tag);
     }
 }
 
@@ -137,10 +137,10 @@ fn collect_free_text_restrictions(collector: &mut LabelCollector<'_>, key: &str,
     }
 }
 
-fn read_tag(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
+fn collect_tag_and_role(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
     let Some(name) = tag.text() else { return reading.hold_as_malformed(TAGS) };
     reading.add_tag(&name);
-    let role = IdentifierRole::of_tag(&fold_case_and_spaces(&name));
+    let role = IdentifierRole::of_tag(&lowercase_and_remove_whitespace(&name));
     reading.merge_handling(&StatedHandling { role, ..StatedHandling::default() });
 }
 
@@ -157,7 +157,7 @@ pub const SAYABLE: [MarkingPart; 0] = [];
 pub fn write_labels(marking: &Marking) -> WrittenLabels<&'static str> {
     let tlp = choose_tlp_to_write(marking, &SAYABLE);
     let mut losses = list_marking_losses(marking, &SAYABLE);
-    losses.extend(four_level_tlp_loss(tlp));
+    losses.extend(describe_four_level_tlp_loss(tlp));
     WrittenLabels { labels: to_four_level_tlp(tlp), losses }
 }
 

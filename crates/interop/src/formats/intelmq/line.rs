@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
 use super::events::ObjectWriter;
-use super::harmonization::{FieldType, HostRole, TYPE, is_empty, is_host_name, parse_integer};
+use super::harmonization::{FieldType, HostRole, TYPE, is_empty_or_placeholder, is_host_name, parse_integer};
 use crate::values::fields::parse_posix_seconds;
 use crate::values::json;
 use crate::values::json::quote_json_string;
@@ -98,7 +98,7 @@ fn harmonise_field<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
     if field_type == FieldType::Any {
         return keep_if(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX, json);
     }
-    if is_empty(&value) {
+    if is_empty_or_placeholder(&value) {
         return Some(Cow::Borrowed(json));
     }
 

@@ -17,6 +17,6 @@ pub use export::{export, export_identified};
 pub use format::IntelMqFormat;
 pub(crate) use harmonization::is_dotted_field;
 pub use labels::{SAYABLE, read_labels, write_labels};
-pub(crate) use labels::{has_event_per_line, is_intelmq, read_document, read_ndjson_markings};
+pub(crate) use labels::{has_event_per_line, is_intelmq, read_document_labels, read_ndjson_markings};
 pub use schema::INTELMQ_MEDIA_TYPE;
 pub(crate) use victims::{belongs_to_event, is_notification, read_endpoint_identifiers};

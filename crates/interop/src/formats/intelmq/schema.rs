@@ -19,7 +19,7 @@ pub(super) struct IntelMqSchema;
 impl Schema for IntelMqSchema {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         match (event_key(field), field.path.first()) {
-            (Some(key), _) if is_subject(unit, key) => FieldRoles::VALUE,
+            (Some(key), _) if is_main_value_key(unit, key) => FieldRoles::VALUE,
             // Redaction must keep `valid_until`, or the indicator would never expire at the recipient.
             (Some("extra.valid_until"), _) if is_time(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
             (Some(key), _) => classify_event_field(key),
@@ -81,7 +81,7 @@ pub(super) fn hash_type(key: &str) -> Option<&'static str> {
     HASH_TYPES.into_iter().find(|known| *known == name)
 }
 
-fn is_subject(unit: &Unit, key: &str) -> bool {
+fn is_main_value_key(unit: &Unit, key: &str) -> bool {
     let has_address = || {
         let is_address =
             |field: &Attribute| event_key(field) == Some("source.ip") && field.value.len() > "\"N/A\"".len();

@@ -13,11 +13,11 @@ use cresset_protocol::object::units::Units;
 use uuid::Uuid;
 
 use super::batch::{Batch, EVENTS, SKIPPED};
-use super::events::{check_event, read_feed_name, victim_country};
-use super::harmonization::{FieldType, HostRole, TAGS, is_empty};
+use super::events::{check_event, read_feed_name, read_victim_country};
+use super::harmonization::{FieldType, HostRole, TAGS, is_empty_or_placeholder};
 use super::labels::{not_intelmq_error, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
-use crate::formats::format::{ParseError, ParsedObject, Warning, new_object, new_unit};
+use crate::formats::format::{ParseError, ParsedObject, Warning, new_intelligence_object, new_unit};
 use crate::values::json::{Kind, Value};
 use crate::values::labelling::{escape_for_display, unrestricted_handling_rules};
 
@@ -70,7 +70,7 @@ impl<'b> EventLabeller<'b> {
 
     /// Combines the role that an event's classification implies with its tagged role. Returns `None` for an attacker.
     fn choose_protected_role(&self, event: &Value<'_>, tagged: Option<IdentifierRole>) -> Option<IdentifierRole> {
-        let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
+        let is_notified = self.batch.notify.is_some() && read_victim_country(event) == self.batch.notify;
         let classified =
             if is_notified { IdentifierRole::Attacker } else { HostRole::from_event(event).to_identifier_role() };
 
@@ -91,7 +91,7 @@ impl<'b> EventLabeller<'b> {
     }
 
     /// The container gets the least restrictive label of the events, because every recipient of an event needs it.
-    fn container_marking(&self) -> Result<Marking, ParseError> {
+    fn derive_container_marking(&self) -> Result<Marking, ParseError> {
         let widest = self.classes.keys().map(|marking| (marking.tlp, !marking.tlp_is_default)).min();
         let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
         let pap = self.classes.keys().map(|marking| marking.pap).min().unwrap_or(Pap::Amber);
@@ -117,8 +117,8 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
     let mut units = build_event_units(events, &mut labeller)?;
 
     // The container is built last, because its marking depends on those of all events.
-    let marking = labeller.container_marking()?;
-    let container = build_container(document, batch.uuid, &marking, &mut units)?;
+    let marking = labeller.derive_container_marking()?;
+    let container = build_container_and_tag_units(document, batch.uuid, &marking, &mut units)?;
 
     let warnings = add_batch_warnings(labeller.warnings, document, &batch);
 
@@ -134,7 +134,7 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
     let object = CtiObject {
         kind,
         source,
-        ..new_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
+        ..new_intelligence_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
     };
     Ok(ParsedObject { object, warnings })
 }
@@ -172,7 +172,7 @@ fn add_batch_warnings(mut warnings: Vec<Warning>, document: &Value<'_>, batch: &
 }
 
 /// Builds the unit with the batch's own fields. The batch's tags are appended to `units`.
-fn build_container(
+fn build_container_and_tag_units(
     document: &Value<'_>,
     uuid: ObjectUuid,
     marking: &Marking,
@@ -236,7 +236,7 @@ impl<'m> EventSplitter<'m> {
 
     fn add_field(&mut self, path: &mut Path, key: &str, value: &Value<'_>) -> Result<(), ParseError> {
         let is_victim_data = self.marking.identifier_role == Some(IdentifierRole::Victim);
-        if let Some(type_name) = self.find_separate_type(key, value) {
+        if let Some(type_name) = self.find_secondary_indicator_type(key, value) {
             // A separate indicator, so that a victim event naming the same server does not hold this value back.
             let mut indicator = new_unit(UnitKind::Attribute, type_name, self.marking);
             flatten_into_attributes(&mut indicator, path, value, &mut self.key_bytes)?;
@@ -244,7 +244,7 @@ impl<'m> EventSplitter<'m> {
         } else if key == TAGS && value.members().next().is_some() {
             self.others.extend(build_tag_units(path, value, self.marking)?);
         } else if !is_victim_data && must_stay_in_country(key, self.source) {
-            if key == "destination.ip" && !is_empty(value) {
+            if key == "destination.ip" && !is_empty_or_placeholder(value) {
                 self.national.kind = UnitKind::Attribute;
                 self.national.type_name = TARGET.to_owned();
             }
@@ -256,9 +256,9 @@ impl<'m> EventSplitter<'m> {
     }
 
     /// Returns the type of a field that is an indicator beside the event's main value.
-    fn find_separate_type(&self, key: &str, value: &Value<'_>) -> Option<&'static str> {
+    fn find_secondary_indicator_type(&self, key: &str, value: &Value<'_>) -> Option<&'static str> {
         let type_name = misp_type_of_field(key, self.source)?;
-        (type_name != self.main.type_name && self.source != HostRole::Victim && !is_empty(value)).then_some(type_name)
+        (type_name != self.main.type_name && self.source != HostRole::Victim && !is_empty_or_placeholder(value)).then_some(type_name)
     }
 
     fn into_units(self, victim_marking: &Marking) -> Vec<Unit> {
@@ -303,7 +303,7 @@ fn find_main_value_type(event: &Value<'_>, source: HostRole) -> &'static str {
     let keys = source.concerns_source_ip_host().then_some("source.ip").into_iter();
     let mut keys =
         keys.chain(["source.url", "source.fqdn", "source.ip", "source.network", "source.account"]).chain(HASHES);
-    match keys.find(|key| event.get(key).is_some_and(|value| !is_empty(value))) {
+    match keys.find(|key| event.get(key).is_some_and(|value| !is_empty_or_placeholder(value))) {
         Some("source.account") => Some("account"),
         Some("source.network") => misp_type_of_field("source.ip", source),
         key => key.and_then(|key| misp_type_of_field(key, source)),

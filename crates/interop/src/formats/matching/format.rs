@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 
 use super::message::{EncodedGroupElement, MatchBody, MatchMessage, MatchRejectionReason, TAGS_MAX, TAGS_MIN};
 use crate::formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type, new_object,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, UnitSpec};
@@ -50,7 +50,7 @@ impl MatchMessage {
         if (share.uuid, share.version, share.padded_count) != (message.id, ObjectVersion(1), leaves) {
             return Err(RebuildError::Match("its log entry states a different UUID, version or size"));
         }
-        if !message.marking().is_ok_and(|marking| marking == share.marking && marking == unit.marking) {
+        if !message.build_required_marking().is_ok_and(|marking| marking == share.marking && marking == unit.marking) {
             return Err(RebuildError::Match("its marking does not match its kind and time"));
         }
         Ok(message)
@@ -83,9 +83,9 @@ impl Format for MatchFormat {
         let message = parse_message(&unit).map_err(invalid)?;
 
         let uuid = message.id;
-        let marking = message.marking()?;
+        let marking = message.build_required_marking()?;
         let units = vec![Unit { uuid: Some(uuid), marking: marking.clone(), ..unit }].into();
-        let object = new_object(MATCH_MEDIA_TYPE, uuid, ObjectVersion(1), marking, units, native);
+        let object = new_intelligence_object(MATCH_MEDIA_TYPE, uuid, ObjectVersion(1), marking, units, native);
         Ok(vec![ParsedObject { object, warnings: Vec::new() }])
     }
 

@@ -146,7 +146,7 @@ impl MatchMessage {
     }
 
     /// The only valid marking for this message.
-    pub(super) fn marking(&self) -> Result<Marking, MarkingError> {
+    pub(super) fn build_required_marking(&self) -> Result<Marking, MarkingError> {
         Marking::stated(HandlingRules {
             purposes: [format!("match-{}", self.body.kind())].into(),
             destroy_by: Some(UnixSeconds(self.at.0.saturating_add(LIFETIME_S))),

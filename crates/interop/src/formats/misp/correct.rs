@@ -12,7 +12,7 @@ use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::values::json::{self, Kind, Value, quote_json_string};
-use crate::values::labelling::{StatedHandling, escape_for_display, fold_case_and_spaces};
+use crate::values::labelling::{StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
 
 /// Applies a correction to a document that contains one event.
 ///
@@ -107,12 +107,12 @@ impl TokenEdits<'_> {
     }
 
     fn replace(&mut self, token: &Value<'_>, text: String) {
-        let start = json::offset_in(self.native, token.raw);
+        let start = json::find_token_offset(self.native, token.raw);
         self.edits.push((start, start + token.raw.len(), text));
     }
 
     fn insert_at_container_start(&mut self, container: &str, text: String) {
-        let at = json::offset_in(self.native, container) + 1;
+        let at = json::find_token_offset(self.native, container) + 1;
         self.edits.push((at, at, text));
     }
 
@@ -200,7 +200,7 @@ fn is_unclear_label_tag(name: &Value<'_>) -> bool {
         Some(HeldReason::LookAlikeLabel) => true,
         // IEP policies and mistyped conditions are also held, but a TLP label cannot replace them.
         Some(HeldReason::UnknownLabel) => name.text().is_some_and(|name| {
-            let name = fold_case_and_spaces(&name);
+            let name = lowercase_and_remove_whitespace(&name);
             name.contains("tlp") && !name.starts_with("iep")
         }),
         _ => false,

@@ -10,7 +10,7 @@ use crate::formats::misp::roles::{UNKNOWN_ROLE_TAG, combine_with_tagged_role, de
 use crate::formats::misp::schema::MispModel;
 use crate::formats::misp::victims::AttackTargets;
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{StatedHandling, fold_case_and_spaces};
+use crate::values::labelling::{StatedHandling, lowercase_and_remove_whitespace};
 
 /// The context that the members of a list inherit.
 pub(super) struct ListContext<'o> {
@@ -25,7 +25,7 @@ pub(super) struct ListContext<'o> {
 
 impl ListContext<'_> {
     /// The reason, if any, why the event's marking does not apply to a member.
-    pub(super) fn foreign_reason(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
+    pub(super) fn find_foreign_reason(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
         self.event?.find_foreign_reason(member, model)
     }
 }
@@ -72,7 +72,7 @@ pub(super) fn read_member_labels(
     }
 
     // Do not share what MISP itself never sends to other servers, or what does not belong to this event.
-    let is_local = is_never_synchronised(member, model) || parent.foreign_reason(member, model).is_some();
+    let is_local = is_never_synchronised(member, model) || parent.find_foreign_reason(member, model).is_some();
     Ok(if is_local { labels.limit_to_own_organisation() } else { labels })
 }
 
@@ -80,7 +80,7 @@ pub(super) fn read_member_labels(
 fn find_member_role(member: &Value<'_>, model: MispModel, parent: &ListContext<'_>) -> Option<IdentifierRole> {
     match model {
         MispModel::Object => parent.attack_targets.infer_object_role(member),
-        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
+        MispModel::Attribute | MispModel::Proposal => Some(derive_attribute_role(member, parent)),
         _ => None,
     }
 }
@@ -99,7 +99,7 @@ fn find_common_cluster_labels(galaxy: &ListContext<'_>) -> Result<Option<StatedH
     Ok(shared)
 }
 
-fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> IdentifierRole {
+fn derive_attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> IdentifierRole {
     let text = |field: &str| attribute.text_at(field).unwrap_or_default();
     let category = text("category");
     let type_name = text("type");
@@ -112,7 +112,7 @@ fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> Identifier
 
     let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
     let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
-    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&fold_case_and_spaces(&tag))).max();
+    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&lowercase_and_remove_whitespace(&tag))).max();
     combine_with_tagged_role(by_type.max(around.attack_targets.infer_attribute_role(around.element, attribute)), stated)
 }
 

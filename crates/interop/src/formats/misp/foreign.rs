@@ -43,7 +43,7 @@ impl EventIdentity {
     /// Says why the event's marking does not apply to a member of one of its own lists, or returns `None` if it
     /// does.
     pub(super) fn find_foreign_reason(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
-        if self.is_of_other_event(element, model) {
+        if self.may_belong_to_other_event(element, model) {
             return Some(ForeignReason::OtherEvent);
         }
 
@@ -57,24 +57,24 @@ impl EventIdentity {
         is_detached.then_some(ForeignReason::Detached)
     }
 
-    fn is_of_other_event(&self, element: &Value<'_>, model: MispModel) -> bool {
+    fn may_belong_to_other_event(&self, element: &Value<'_>, model: MispModel) -> bool {
         match model {
             // Galaxies and tags do not name their source event. Labels are kept, because they apply to the whole view.
             MispModel::Galaxy => self.is_extended_view,
             MispModel::Tag => {
                 self.is_extended_view && tag_name(element).is_none_or(|name| Label::from_tag(&name) == Label::Other)
             }
-            MispModel::Proposal => self.has_other_id(element),
+            MispModel::Proposal => self.may_have_other_event_id(element),
             MispModel::Attribute | MispModel::Object | MispModel::Report => {
                 let nested = element.get("Event").and_then(|event| uuid_at(event, "uuid"));
                 let named = nested.or_else(|| uuid_at(element, "event_uuid"));
-                self.has_other_id(element) || named.is_some_and(|uuid| Some(uuid) != self.uuid)
+                self.may_have_other_event_id(element) || named.is_some_and(|uuid| Some(uuid) != self.uuid)
             }
             _ => false,
         }
     }
 
-    fn has_other_id(&self, element: &Value<'_>) -> bool {
+    fn may_have_other_event_id(&self, element: &Value<'_>) -> bool {
         match (read_database_id(element, "event_id"), &self.id) {
             (Some(stated), _) if stated == self.served_id => false,
             (Some(stated), Some(id)) => stated != *id,

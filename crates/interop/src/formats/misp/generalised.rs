@@ -41,7 +41,7 @@ impl<'u> GeneralisedValues<'u> {
                 None if unit.kind == UnitKind::Container && document.contains(&attribute.path) => {}
                 // An ordinary field.
                 None => {
-                    if let Some(token) = self.adjust_token(&attribute.path, &attribute.value) {
+                    if let Some(token) = self.override_or_drop_field(&attribute.path, &attribute.value) {
                         document.insert(&attribute.path, token)?;
                     }
                 }
@@ -73,7 +73,7 @@ impl<'u> GeneralisedValues<'u> {
         Ok(())
     }
 
-    pub(super) fn losses(&self, unit: &'u Unit) -> impl Iterator<Item = Loss> {
+    pub(super) fn list_losses(&self, unit: &'u Unit) -> impl Iterator<Item = Loss> {
         let type_name = &unit.type_name;
         self.by_path.iter().map(move |(path, form)| Loss {
             what: format!("`{}` of `{type_name}`: only its {}", last_key(path), form.name()),
@@ -81,7 +81,7 @@ impl<'u> GeneralisedValues<'u> {
     }
 
     /// Adjusts a field next to a generalised value. Returns `None` for an empty `Tag` list, which the new tag replaces.
-    fn adjust_token<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
+    fn override_or_drop_field<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
         let Some((PathStep::Key(field), element)) = path.split_last() else { return Some(token) };
         match field.as_str() {
             "type" if self.elements.contains(element) => Some(ANONYMISED),

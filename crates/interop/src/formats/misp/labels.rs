@@ -19,8 +19,8 @@ pub(super) fn read_element_labels(
     outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
-    let from_tags = read_tags(element, place, warnings)?;
-    let from_distribution = read_distribution(element, place, warnings);
+    let from_tags = read_handling_from_tags(element, place, warnings)?;
+    let from_distribution = read_handling_from_distribution(element, place, warnings);
     let combined = from_tags.merge(outer).merge(&from_distribution);
 
     // A distribution implies a least TLP level, its floor.
@@ -33,7 +33,7 @@ pub(super) fn read_element_labels(
 }
 
 /// Reads the labels in an element's own tags. A malformed tag holds the element for review.
-fn read_tags(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> Result<StatedHandling, ParseError> {
+fn read_handling_from_tags(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> Result<StatedHandling, ParseError> {
     let mut collector = LabelCollector::new(place, warnings);
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(list_tags) {
         match tag.as_deref().and_then(tag_name) {
@@ -44,7 +44,7 @@ fn read_tags(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> R
     }
 
     // Scripts also write labels under other keys, such as `tags`.
-    read_nonstandard_label_keys(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
+    collect_nonstandard_labels(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
     Ok(collector.finish())
 }
 
@@ -61,12 +61,12 @@ fn warn_if_narrowed(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut 
 /// Reads restrictions from labels next to the `Event` wrapper.
 pub(super) fn read_labels_beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut reading = LabelCollector::new("document", warnings);
-    read_nonstandard_label_keys(document, &|_| true, &mut reading);
+    collect_nonstandard_labels(document, &|_| true, &mut reading);
     reading.finish()
 }
 
 /// Reads labels under non-standard keys that scripts write, such as `"tags": ["tlp:red"]`. They can only restrict.
-fn read_nonstandard_label_keys(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut LabelCollector<'_>) {
+fn collect_nonstandard_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut LabelCollector<'_>) {
     const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
     for (key, field) in element.fields() {
         if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_empty_value(field) {
@@ -122,7 +122,7 @@ pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
 const LABEL_BYTES_MAX: usize = 4096;
 
 /// Reads the restrictions from distribution and sharing group. Numeric group IDs are server-local and ignored.
-fn read_distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+fn read_handling_from_distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let group = read_sharing_group(element);
     let distribution =
         parse_distribution_level(element.get("distribution"), group.map(Distribution::SharingGroup), place)

@@ -34,7 +34,7 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::formats::format::{
-    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_object,
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::formats::misp::generalised::GeneralisedValues;
@@ -54,7 +54,7 @@ pub(crate) use labels::non_tlp_marking_tags;
 pub use labels::{MispLabels, MispReceiver, SAYABLE, write_labels};
 pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub use types::default_category;
-pub(crate) use types::known_type;
+pub(crate) use types::find_known_type_name;
 pub(crate) use wrapper::FOREIGN_JSON;
 
 pub use self::{CorrectedDocument as Corrected, CorrectionError as CorrectError, MispReceiver as Receiver}; // former names
@@ -105,7 +105,7 @@ impl Format for MispFormat {
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         view.units()
             .iter()
-            .flat_map(|unit| GeneralisedValues::from_unit(&unit).losses(&unit).collect::<Vec<_>>())
+            .flat_map(|unit| GeneralisedValues::from_unit(&unit).list_losses(&unit).collect::<Vec<_>>())
             .collect()
     }
 
@@ -116,7 +116,7 @@ impl Format for MispFormat {
     fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
         require_misp_media_type(view)?;
         let plan = PortionPlan::from_view(view)?;
-        (0..plan.len()).try_for_each(|portion| plan.build_document(view, portion).map(drop))
+        (0..plan.portion_count()).try_for_each(|portion| plan.build_document(view, portion).map(drop))
     }
 
     fn normalise(&self, mut text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
@@ -178,7 +178,7 @@ fn parse_document(document: &Value<'_>) -> Result<Vec<ParsedObject>, ParseError>
 
 fn to_marked_document(ParsedObject { object, warnings }: ParsedObject) -> MarkedDocument {
     let inside = object.units.into_iter().filter(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
-    let elements = inside.map(|unit| MarkedElement { name: element_name(&unit), marking: unit.marking });
+    let elements = inside.map(|unit| MarkedElement { name: describe_unit(&unit), marking: unit.marking });
     MarkedDocument {
         format: "MISP",
         name: format!("event {}", object.uuid.hyphenated()),
@@ -188,7 +188,7 @@ fn to_marked_document(ParsedObject { object, warnings }: ParsedObject) -> Marked
     }
 }
 
-fn element_name(unit: &Unit) -> String {
+fn describe_unit(unit: &Unit) -> String {
     let kind = match unit.kind {
         UnitKind::Attribute => "attribute ",
         UnitKind::Object => "object ",
@@ -233,7 +233,7 @@ fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     }
     let version = ObjectVersion(version.unwrap_or(0));
 
-    let mut object = new_object(MISP_MEDIA_TYPE, uuid, version, marking, units, document.raw.as_bytes());
+    let mut object = new_intelligence_object(MISP_MEDIA_TYPE, uuid, version, marking, units, document.raw.as_bytes());
     object.source = event.get("Orgc").and_then(|org| org.text_at("uuid")).map(Into::into);
     Ok(ParsedObject { object, warnings })
 }

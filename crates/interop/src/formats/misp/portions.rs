@@ -124,7 +124,7 @@ impl PortionPlan {
     }
 
     /// The number of portions, at least one.
-    pub(super) fn len(&self) -> u32 {
+    pub(super) fn portion_count(&self) -> u32 {
         self.placements.last().map_or(1, |(last, _)| last + 1)
     }
 

@@ -58,7 +58,7 @@ impl ReferencedLabels {
     }
 
     /// Adds the labels of an element's targets. A copy from another event has unknown labels, so it is not shared.
-    pub(super) fn with_target_labels(&self, labels: StatedHandling, element: &Value<'_>) -> StatedHandling {
+    pub(super) fn merge_target_labels(&self, labels: StatedHandling, element: &Value<'_>) -> StatedHandling {
         let target_labels = |name: &&str| self.labels.get(&uuid_at(element, name)?);
         let all = NAMES.iter().filter_map(target_labels).fold(labels, |all, target_labels| all.merge(target_labels));
         let holds_copy = COPIES.iter().any(|copy| element.get(copy).is_some_and(Value::is_object));

@@ -69,7 +69,7 @@ pub fn default_category(type_name: &str) -> Option<&'static str> {
     DEFAULT_CATEGORIES.get(type_name).copied()
 }
 
-pub(crate) fn known_type(type_name: &str) -> Option<&'static str> {
+pub(crate) fn find_known_type_name(type_name: &str) -> Option<&'static str> {
     DEFAULT_CATEGORIES.get_key_value(type_name).map(|(name, _)| *name)
 }
 

@@ -229,15 +229,15 @@ impl EventSplitter {
         match MispModel::from_list_key(key) {
             // The lists in a copy have the markings of another event.
             Some(_) if parent.is_part => self.add_local_field(value, key, parent),
-            Some(model) if model != MispModel::Tag && has_lists(parent.model) => {
-                self.hold_malformed_list(value, key, parent)
+            Some(model) if model != MispModel::Tag && is_event_attribute_or_object(parent.model) => {
+                self.hold_malformed_list_for_review(value, key, parent)
             }
             _ => self.add_unknown_field(value, key, parent.model.name(), parent),
         }
     }
 
     /// Holds a malformed element list for review, because any labels in it cannot be located.
-    fn hold_malformed_list(
+    fn hold_malformed_list_for_review(
         &mut self,
         member: &Value<'_>,
         key: &str,
@@ -337,14 +337,14 @@ impl EventSplitter {
 
         for member in list.members() {
             let member = &*member;
-            self.count_if_invalid(member, kind)?;
+            self.count_and_limit_invalid_members(member, kind)?;
             let labels = self.resolve_member_labels(member, model, &place, parent)?;
             let marking = reuse_if_equal(labels.to_marking()?, parent.marking);
 
             // Open the member's unit, and add its fields below its own path. The path names it by its UUID if possible.
             let step = steps.allocate_step(member, &marking, Some(parent.marking));
             let uuid = labels::uuid_at(member, "uuid");
-            let unit = self.open_unit(kind, type_name(member, key, kind), uuid, &marking);
+            let unit = self.open_unit(kind, derive_unit_type_name(member, key, kind), uuid, &marking);
             self.path.push(step);
             let element =
                 CurrentElement { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
@@ -365,7 +365,7 @@ impl EventSplitter {
     }
 
     /// Counts a list member that is not an element, and refuses an event with too many.
-    fn count_if_invalid(&mut self, member: &Value<'_>, kind: UnitKind) -> Result<(), ParseError> {
+    fn count_and_limit_invalid_members(&mut self, member: &Value<'_>, kind: UnitKind) -> Result<(), ParseError> {
         if kind != UnitKind::Tag && !member.is_object() {
             self.invalid_members += 1;
         }
@@ -392,7 +392,7 @@ impl EventSplitter {
         let labels = read_member_labels(member, model, place, &context, &mut self.warnings)?;
 
         // An export can contain members that belong elsewhere, such as to another event. Warn once for each reason.
-        if let Some(reason) = context.foreign_reason(member, model)
+        if let Some(reason) = context.find_foreign_reason(member, model)
             && self.foreign.insert(reason)
         {
             self.warnings.push(match reason {
@@ -403,7 +403,7 @@ impl EventSplitter {
 
         // References, notes and proposals can repeat the value of their target, so its labels apply too.
         if unit_kind(model) == UnitKind::Other {
-            return Ok(self.referenced.with_target_labels(labels, member));
+            return Ok(self.referenced.merge_target_labels(labels, member));
         }
         Ok(labels)
     }
@@ -527,12 +527,12 @@ fn reuse_if_equal(marking: Marking, parent: &Marking) -> Marking {
     if marking == *parent { parent.clone() } else { marking }
 }
 
-const fn has_lists(model: MispModel) -> bool {
+const fn is_event_attribute_or_object(model: MispModel) -> bool {
     matches!(model, MispModel::Event | MispModel::Attribute | MispModel::Object)
 }
 
 /// The unit's MISP type name. It is never a value, and its length is bounded.
-fn type_name(member: &Value<'_>, key: &str, kind: UnitKind) -> String {
+fn derive_unit_type_name(member: &Value<'_>, key: &str, kind: UnitKind) -> String {
     let field = match kind {
         UnitKind::Attribute => "type",
         UnitKind::Object => "name",

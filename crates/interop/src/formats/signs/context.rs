@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::vocabulary::{ContextWord, is_in_class};
-use super::words::{has_identifier, is_alphanumeric_or_non_ascii, slice, split_words};
+use super::words::{has_address_or_hash, is_alphanumeric_or_non_ascii, slice, split_words};
 
 /// Bytes of context read on each side of a keyword.
 const REACH: usize = 160;
@@ -66,7 +66,7 @@ impl<'t> TermContext<'t> {
     /// Whether the term is alone on its line or next to an indicator, which rules out that it is being defined.
     pub(super) fn is_alone_or_beside_identifier(self) -> bool {
         let sides = [self.before, self.after];
-        !sides.iter().any(|side| side.contains(is_alphanumeric_or_non_ascii)) || sides.into_iter().any(has_identifier)
+        !sides.iter().any(|side| side.contains(is_alphanumeric_or_non_ascii)) || sides.into_iter().any(has_address_or_hash)
     }
 
     /// Whether it is part of a longer name or path, as in `confidential.doc`.
@@ -105,7 +105,7 @@ impl<'t> TermContext<'t> {
     }
 
     /// Whether "this document" or the like follows, as in "do not share this report".
-    pub(super) fn is_followed_by_document(self) -> bool {
+    pub(super) fn is_followed_by_document_reference(self) -> bool {
         let mut words = split_words(self.sentence_after());
         words.next().is_some_and(|word| is_in_class(word, ContextWord::This))
             && words.next().is_some_and(|word| is_in_class(word, ContextWord::Document))

@@ -269,7 +269,7 @@ impl<'f> RestrictionScanner<'f> {
         }
 
         // What the unit's marking already says can be dropped, unless it also restricts other units.
-        if applies_beyond_unit(signs, roles, unit) { signs } else { remove_covered_signs(signs, &unit.marking) }
+        if applies_to_whole_object(signs, roles, unit) { signs } else { remove_covered_signs(signs, &unit.marking) }
     }
 
     /// Searches the text of an attached file for restrictions.
@@ -297,7 +297,7 @@ fn choose_restricted_element<'p>(unit: &Unit, element: &'p [PathStep], is_for_pa
 }
 
 /// Whether signs about "this document" mean the whole object.
-fn applies_beyond_unit(signs: RestrictionSigns, roles: FieldRoles, unit: &Unit) -> bool {
+fn applies_to_whole_object(signs: RestrictionSigns, roles: FieldRoles, unit: &Unit) -> bool {
     // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
     // unit may be marked strictly only as a precaution.
     let is_document = roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, is_in_class};
-use super::words::{has_identifier, is_alphanumeric_or_non_ascii, next_word, slice, split_words};
+use super::words::{has_address_or_hash, is_alphanumeric_or_non_ascii, next_word, slice, split_words};
 
 /// Maximum filler words between a scheme's name and its colour.
 const FILLERS_MAX: usize = 4;
@@ -86,7 +86,7 @@ fn read_tlp_without_colour(text: &str, scheme: Range<usize>, is_in_list: bool) -
     let context = TermContext::new(text, scheme.clone());
     let signs = match read_irregular_label(context) {
         Some(signs) => signs,
-        None if is_unreadable(context, is_in_list) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
+        None if has_unreadable_colour(context, is_in_list) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
         None => return None,
     };
     Some(LabelMatch { signs, end: scheme.end, defined: None, is_marking: true })
@@ -160,7 +160,7 @@ fn may_be_unknown_level(value: TermContext<'_>) -> bool {
 }
 
 /// Whether `TLP:` is followed by garbled text or, in a list, by any word that is not a colour.
-fn is_unreadable(context: TermContext<'_>, is_in_list: bool) -> bool {
+fn has_unreadable_colour(context: TermContext<'_>, is_in_list: bool) -> bool {
     let Some(value) = context.after.trim_start_matches([' ', '*']).strip_prefix(':') else { return false };
     let Some(first) = value.split([' ', '\t', ',', ';', '"', '|']).find(|token| !token.is_empty()) else {
         return false;
@@ -209,17 +209,17 @@ fn is_only_explained(context: TermContext<'_>) -> bool {
         _ => false,
     };
     (is_general || split_words(before).any(|word| is_in_class(word, ContextWord::Discussion)))
-        && !has_identifier(before)
-        && !has_identifier(after)
+        && !has_address_or_hash(before)
+        && !has_address_or_hash(after)
 }
 
 /// Whether a definition follows. A label that has indicators beside or below it heads a section instead.
 fn is_followed_by_definition(text: &str, context: TermContext<'_>, colour: Tlp, end: usize) -> bool {
-    if !context.begins_clause() || has_identifier(context.before) {
+    if !context.begins_clause() || has_address_or_hash(context.before) {
         return false;
     }
     let following = slice(text, end..text.floor_char_boundary(end + DEFINITION_REACH));
     let definition = following.split("TLP").next().unwrap_or_default();
     split_words(definition).any(|word| is_in_class(word, ContextWord::Definition))
-        && (colour < Tlp::Amber || !has_identifier(definition))
+        && (colour < Tlp::Amber || !has_address_or_hash(definition))
 }

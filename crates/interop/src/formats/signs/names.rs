@@ -78,12 +78,12 @@ fn is_clear_victim_word(word: &str) -> bool {
 /// The colour that a value consists of: `green`, `TLP:AMBER-STRICT`, `tlp.red`, `ROT`.
 pub fn colour(value: &str) -> Option<Tlp> {
     let value = fold_text(Some(value).filter(|value| value.len() <= NAME_BYTES_MAX)?);
-    let (colour, end) = leading_colour(&value)?;
+    let (colour, end) = parse_leading_colour(&value)?;
     next_word(&value, end).is_none().then_some(colour)
 }
 
 /// The colour that a folded value begins with, after `TLP` or `PAP` if that is there, and where it ends.
-fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
+fn parse_leading_colour(value: &str) -> Option<(Tlp, usize)> {
     let mut word = next_word(value, 0)?;
     match find_term_at(value, &word)? {
         (HintKeyword::Tlp | HintKeyword::Pap, end) => word = next_word(value, end)?,
@@ -96,7 +96,7 @@ fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
 /// The restriction hints in a folded value, given the kind of its field.
 pub(super) fn find_signs_in_value(kind: FieldKind, value: &str) -> RestrictionSigns {
     let is_empty = split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
-    let colour = leading_colour(value).filter(|(_, end)| is_whole_term(value, *end)).map(|(colour, _)| colour);
+    let colour = parse_leading_colour(value).filter(|(_, end)| is_whole_term(value, *end)).map(|(colour, _)| colour);
 
     match (kind, colour) {
         (FieldKind::Victim, _) => RestrictionSigns { victim: !is_empty, ..RestrictionSigns::default() },

@@ -82,7 +82,7 @@ pub fn restrict(
 
     // A hint can apply to units before its own, so markings change only once all are scanned.
     let object = &mut parsed.object;
-    pass.hash_content_into_sign_ids(schema, &object.units);
+    pass.hash_content_into_finding_ids(schema, &object.units);
     object.units = pass.restrict_units(std::mem::take(&mut object.units))?;
     if let Some(container) = object.units.first() {
         object.marking = object.marking.merge(&container.marking);
@@ -191,7 +191,7 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// Hashes the content of elements without a UUID into their sign ids, so that a verdict cannot apply to another element.
-    fn hash_content_into_sign_ids(&mut self, schema: &dyn Schema, units: &Units) {
+    fn hash_content_into_finding_ids(&mut self, schema: &dyn Schema, units: &Units) {
         let elements = self.findings_by_element.keys().filter_map(|element| find_element_without_uuid(element));
         let mut contents: HashMap<Vec<PathStep>, Sha256> =
             elements.map(|element| (element.to_vec(), Sha256::new())).collect();
@@ -238,7 +238,7 @@ impl<'v> RestrictionPass<'v> {
         // Compare with the marking as parsed, so that a parent's pending review does not hide a restriction in this element.
         let stated = unit.marking.clone();
         for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
-            if let Some(limit) = self.compute_element_limit(element, &stated)? {
+            if let Some(limit) = self.resolve_findings_into_marking(element, &stated)? {
                 unit.marking = unit.marking.merge(&limit);
             }
         }
@@ -246,7 +246,7 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// The additional marking that restrictions found in text impose on an element.
-    fn compute_element_limit(
+    fn resolve_findings_into_marking(
         &mut self,
         element: &[PathStep],
         stated: &Marking,
@@ -256,7 +256,7 @@ impl<'v> RestrictionPass<'v> {
         for (finding, id, place) in std::mem::take(&mut governing.findings) {
             let Some(rules) = self.decide_handling(&finding, id, stated) else { continue };
             let own = Marking::stated(rules)?;
-            let sign = describe(finding.signs);
+            let sign = describe_restriction_signs(finding.signs);
             let is_whole = element.is_empty();
             let is_held = own.held.is_some();
             self.add_unique_warning(Warning::Sign { place, sign, is_whole, is_held });
@@ -403,7 +403,7 @@ fn hash_into_enclosing_elements(schema: &dyn Schema, unit: &Unit, contents: &mut
 }
 
 /// Describes the restriction hints without quoting the text, which may be restricted.
-fn describe(signs: RestrictionSigns) -> String {
+fn describe_restriction_signs(signs: RestrictionSigns) -> String {
     match (signs.tlp, signs.pap) {
         _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),
         (Some(tlp), _) if signs.victim && tlp > Tlp::Clear => format!("says {tlp} and seems to name a victim"),

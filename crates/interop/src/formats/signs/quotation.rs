@@ -17,7 +17,7 @@ pub(super) fn is_quoted_lure(context: TermContext<'_>, is_field: bool) -> bool {
             return true;
         }
     }
-    if context.is_followed_by_document() {
+    if context.is_followed_by_document_reference() {
         return false;
     }
     let follows_key = before

@@ -6,7 +6,7 @@ use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::names::names_victim;
 use super::vocabulary::{ContextWord, HintKeyword, is_in_class};
-use super::words::{has_identifier, is_alphanumeric_or_non_ascii, is_in_capitals, split_words};
+use super::words::{has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, split_words};
 
 /// Maximum words after a request such as "do not share" that are searched for its audience.
 const AUDIENCE_WORDS_MAX: usize = 5;
@@ -39,7 +39,7 @@ pub(super) fn read_request_or_stamp(
     let level = adjust_level_to_audience(tlp, context, is_mid_sentence);
 
     // "This report is confidential" covers the whole document. Words are not a label, so the level is only suspected.
-    let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
+    let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document_reference();
     Some(RestrictionSigns { is_about_document, ..RestrictionSigns::from_suspected_tlp(level) })
 }
 
@@ -66,7 +66,7 @@ fn classify_term(term: HintKeyword, context: TermContext<'_>, is_phrase: bool, i
     match term {
         HintKeyword::Request(tlp) if context.ends_clause() => Some((tlp, true)),
         HintKeyword::Request(tlp) => {
-            Some((tlp, has_continuation(context) && (leads_clause(context) || is_in_capitals(context.term))))
+            Some((tlp, has_continuation(context) && (has_only_lead_words_before(context) || is_in_capitals(context.term))))
         }
         HintKeyword::Stamp(tlp) if is_phrase => Some((tlp, is_phrase_stamp(context))),
         HintKeyword::Stamp(tlp) => Some((tlp, (is_whole && context.ends_clause()) || is_word_stamp(context))),
@@ -81,7 +81,7 @@ fn names_public_audience(context: TermContext<'_>) -> bool {
 }
 
 /// Whether nothing but words such as "please" and "strictly" precede the term in its clause.
-fn leads_clause(context: TermContext<'_>) -> bool {
+fn has_only_lead_words_before(context: TermContext<'_>) -> bool {
     split_words(context.clause_before()).all(|word| is_in_class(word, ContextWord::Lead))
 }
 
@@ -95,7 +95,7 @@ fn has_continuation(context: TermContext<'_>) -> bool {
 /// Whether a phrase such as "for internal use only" is used as a stamp.
 fn is_phrase_stamp(context: TermContext<'_>) -> bool {
     let ends = context.ends_clause();
-    (leads_clause(context) && (ends || has_continuation(context))) || (is_in_capitals(context.term) && ends)
+    (has_only_lead_words_before(context) && (ends || has_continuation(context))) || (is_in_capitals(context.term) && ends)
 }
 
 /// Whether one word is used as a stamp: "Example Corp Confidential", "strictly confidential", "Confidential report".
@@ -103,7 +103,7 @@ fn is_word_stamp(context: TermContext<'_>) -> bool {
     let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
     let is_heading = is_capitalised(context.term) && split_words(context.clause_before()).all(is_capitalised);
     let is_stressed =
-        leads_clause(context) && !context.begins_clause() && context.sentence_before() == context.clause_before();
+        has_only_lead_words_before(context) && !context.begins_clause() && context.sentence_before() == context.clause_before();
 
     let mut rest = split_words(context.sentence_after());
     let is_title =
@@ -167,7 +167,7 @@ pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
     let is_verb = |word: &&str| ["is", "was", "are", "ist", "est"].contains(word);
     if let Some(verb) = context.next_word().filter(is_verb) {
         let named = context.after.split_once(verb).and_then(|(_, rest)| rest.split_whitespace().next());
-        return named.is_some_and(has_identifier);
+        return named.is_some_and(has_address_or_hash);
     }
 
     is_victim_heading_with_value(context, below)
@@ -182,7 +182,7 @@ fn is_victim_heading_with_value(context: TermContext<'_>, below: &str) -> bool {
         split_words(name.split('(').next().unwrap_or_default()).all(|word| is_in_class(word, ContextWord::Subject));
     is_heading
         && names_victim(&[context.clause_before(), context.term].concat())
-        && (is_victim_name(context.term, value) || value.split_whitespace().take(2).any(has_identifier))
+        && (is_victim_name(context.term, value) || value.split_whitespace().take(2).any(has_address_or_hash))
 }
 
 /// Whether the value after a word for a victim is the name of an organisation.

@@ -10,7 +10,7 @@ use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
 use super::names::{FieldKind, colour, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
 use super::vocabulary::{HintKeyword, find_colour_at, find_term_at, is_in_any_class, is_in_class};
-use super::words::{fold_text, has_identifier, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, slice};
+use super::words::{fold_text, has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, slice};
 use super::{RestrictionSigns, quotation, stamps};
 
 /// Maximum length of the explanation after a label in a TLP legend.
@@ -41,7 +41,7 @@ pub fn by_line(text: &str) -> BTreeMap<usize, RestrictionSigns> {
 }
 
 /// As [`by_line`], and a restriction counts anywhere in a sentence.
-pub(crate) fn find_in_list_lines(text: &str) -> BTreeMap<usize, RestrictionSigns> {
+pub(crate) fn find_signs_in_list_lines(text: &str) -> BTreeMap<usize, RestrictionSigns> {
     find_signs_by_line(text, ScanOptions { is_cell: false, is_in_list: true })
 }
 
@@ -69,7 +69,7 @@ pub fn in_cell(text: &str) -> RestrictionSigns {
 }
 
 /// As [`in_cell`], and a restriction counts anywhere in a sentence.
-pub(crate) fn find_in_list_cell(text: &str) -> RestrictionSigns {
+pub(crate) fn find_signs_in_list_cell(text: &str) -> RestrictionSigns {
     find_signs_in_cell(text, true)
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn has_only_restriction_words(text: &str) -> bool {
 }
 
 /// The folded words of a text that are not part of a label, a request or a stamp.
-pub(crate) fn remove_sign_words(text: &str) -> String {
+pub(crate) fn remove_restriction_and_filler_words(text: &str) -> String {
     let text = fold_text(text);
     let mut others = Vec::new();
     let mut at = 0;
@@ -149,7 +149,7 @@ impl TlpLegendBuffer {
     }
 
     /// Keeps the hint at `range` if it may be part of a legend and there is room. Returns whether it was kept.
-    fn defer_hint(&mut self, text: &str, range: Range<usize>, hint: &LabelMatch) -> bool {
+    fn try_defer_hint(&mut self, text: &str, range: Range<usize>, hint: &LabelMatch) -> bool {
         // A definition begins an entry. Other hints belong to it if they follow closely and are not markings.
         if hint.defined.is_some() {
             self.until = range.end + ENTRY_BYTES_MAX;
@@ -180,7 +180,7 @@ fn report_restriction_hints(text: &str, options: ScanOptions, report: &mut dyn F
         position = position.max(hint.end);
 
         // A legend that explains the TLP colours restricts nothing. Defer the hints that may be part of one.
-        let is_deferred = legend.defer_hint(text, word.start..position, &hint);
+        let is_deferred = legend.try_defer_hint(text, word.start..position, &hint);
         if !is_deferred && !hint.signs.is_empty() {
             report(word.start, hint.signs);
         }
@@ -244,7 +244,7 @@ fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) 
     // "Fake invoice (red)" may only describe the invoice.
     let may_describe = !is_in_capitals(context.term)
         && context.before.contains(is_alphanumeric_or_non_ascii)
-        && !has_identifier(context.before);
+        && !has_address_or_hash(context.before);
     if options.is_cell && !may_describe {
         Some(RestrictionSigns::from_stated_tlp(colour))
     } else if options.is_cell || is_in_capitals(context.term) {

@@ -84,7 +84,7 @@ pub(super) fn is_in_capitals(text: &str) -> bool {
 }
 
 /// Whether a text has something like a host name, an address, a mailbox or a hash.
-pub(super) fn has_identifier(text: &str) -> bool {
+pub(super) fn has_address_or_hash(text: &str) -> bool {
     const HASH_DIGITS_MIN: usize = 32;
     text.split(|c: char| !is_alphanumeric_or_non_ascii(c) && !".-@[]:".contains(c)).any(|token| {
         let token = token.trim_matches(|c| !is_alphanumeric_or_non_ascii(c));

@@ -83,7 +83,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
         let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&read_text(header, "uuid")?).ok());
         let own = || split_id(&read_text(self.content, "id")?).map(|(_, uuid)| uuid);
         stated.or_else(own).unwrap_or_else(|| {
-            let ids = Vec::from_iter(self.ids()).join(" ");
+            let ids = Vec::from_iter(self.collect_object_ids()).join(" ");
             let digest = NATIVE.digest(&[b"stix ids", secret, ids.as_bytes()]);
             let bytes = digest.first_chunk().copied().unwrap_or_default();
             ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
@@ -92,14 +92,14 @@ impl<'v, 'a> StixDocument<'v, 'a> {
 
     /// The version from the header. A document identified by a single STIX object uses its `modified` time in milliseconds, so that
     /// an older version never replaces a newer one. The hub versions all others by their content.
-    pub(super) fn version(&self) -> Option<u64> {
+    pub(super) fn read_or_derive_version(&self) -> Option<u64> {
         if let Some(stated) = self.header_member("version")
             && let Ok(version) = stated.raw.parse()
         {
             return Some(version);
         }
 
-        let is_single_object = self.bundle().is_none() && self.ids().len() == 1;
+        let is_single_object = self.bundle().is_none() && self.collect_object_ids().len() == 1;
         if is_single_object { self.latest_modified_ms() } else { None }
     }
 
@@ -108,9 +108,9 @@ impl<'v, 'a> StixDocument<'v, 'a> {
             iter_properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
         DocumentHeader {
             labelled: self.publisher_labelled_ids().map(Cow::into_owned).collect(),
-            answers: self.reviewer_answers(),
+            answers: self.parse_reviewed_tlp_levels(),
             other: other.map(|(key, value)| (key.to_owned(), value.raw.to_owned())).collect(),
-            ..DocumentHeader::new(self.read_or_derive_uuid(secret), self.version())
+            ..DocumentHeader::new(self.read_or_derive_uuid(secret), self.read_or_derive_version())
         }
     }
 
@@ -124,7 +124,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     }
 
     /// See [`DocumentHeader::answers`].
-    pub(super) fn reviewer_answers(&self) -> BTreeMap<String, Tlp> {
+    pub(super) fn parse_reviewed_tlp_levels(&self) -> BTreeMap<String, Tlp> {
         let answer = |pair: Cow<'_, Value<'_>>| {
             let mut texts = pair.members().filter_map(|member| member.text());
             let (id, label) = texts.next().zip(texts.next())?;
@@ -139,7 +139,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
         latest.as_millisecond().try_into().ok()
     }
 
-    fn ids(&self) -> BTreeSet<Cow<'a, str>> {
+    fn collect_object_ids(&self) -> BTreeSet<Cow<'a, str>> {
         self.objects().filter_map(|object| read_text(&object, "id")).collect()
     }
 

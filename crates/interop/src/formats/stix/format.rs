@@ -19,7 +19,7 @@ use super::stored::{OutsideObjects, StoredDependencies};
 use super::{custom, intake, references, skipped, units};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{
-    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_object,
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::values::json::{self, Value};
@@ -77,7 +77,7 @@ impl Format for StixFormat {
         if view.is_full() {
             return Vec::new();
         }
-        let invalid = rebuild::for_each_valid_object(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
+        let invalid = rebuild::rebuild_and_visit_valid_objects(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
         [invalid, json::generalised_losses(view.units())].concat()
     }
 
@@ -141,7 +141,7 @@ impl StixFormat {
             }
 
             // Analyse the document again, now with the markings that its objects have gained since parsing.
-            let main_units = object.units.iter().filter(|unit| references::own_id(unit).is_some());
+            let main_units = object.units.iter().filter(|unit| references::read_own_id(unit).is_some());
             let current_markings: Vec<Marking> = main_units.map(|unit| unit.marking.clone()).collect();
             let analysis = MarkingAnalysis::from_document(&document, &outside, &current_markings)?;
 
@@ -167,7 +167,7 @@ fn apply_inherited_tlp(units: &mut Units, analysis: &MarkingAnalysis<'_>) {
     // The units that hold an object's id are in the same order as the analysed objects.
     let mut objects = analysis.own_objects().iter();
     units.change(|unit| {
-        if references::own_id(unit).is_some()
+        if references::read_own_id(unit).is_some()
             && let Some(object) = objects.next()
             && object.floor >= Some(Tlp::Amber)
         {
@@ -187,12 +187,12 @@ fn parse_document(value: &Value<'_>, stored: &StoredDependencies) -> Result<Pars
     let marking = if analysis.outside_objects().is_empty() {
         analysis.widest
     } else {
-        restrict_container(&mut units, analysis.widest)
+        apply_common_restrictions_to_units(&mut units, analysis.widest)
     };
 
     let version =
-        ObjectVersion(document.version().or_else(|| Some(document.latest_modified_ms()? / 1_000)).unwrap_or_default());
-    let mut object = new_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
+        ObjectVersion(document.read_or_derive_version().or_else(|| Some(document.latest_modified_ms()? / 1_000)).unwrap_or_default());
+    let mut object = new_intelligence_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
     object.source = source;
     Ok(ParsedObject { object, warnings: [skipped::skipped_object_warnings(&document), analysis.warnings].concat() })
 }
@@ -217,7 +217,7 @@ fn propagate_restrictions(
 }
 
 /// If outside objects restrict all of a document's content, also restricts its container and definitions.
-fn restrict_container(units: &mut Units, marking: Marking) -> Marking {
+fn apply_common_restrictions_to_units(units: &mut Units, marking: Marking) -> Marking {
     let content = units.of_kind(UnitKind::Object).map(|unit| unit.marking.clone());
     let Some(common) = content.reduce(|all, marking| common_restrictions(&all, &marking)) else { return marking };
     if restricting_tlp(&common) <= restricting_tlp(&marking) {

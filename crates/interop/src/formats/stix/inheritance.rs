@@ -90,7 +90,7 @@ impl VertexQueue {
         Some(vertex)
     }
 
-    pub(super) fn push(&mut self, vertex: usize) {
+    pub(super) fn push_unless_queued(&mut self, vertex: usize) {
         if let Some(is_queued) = self.is_queued.get_mut(vertex)
             && !*is_queued
         {
@@ -259,7 +259,7 @@ impl InheritanceGraph {
                 // If the member becomes stricter, its own members must be visited again.
                 if let Some(merged) = Self::tighten_member_labels(member_labels, &container_labels) {
                     *member_labels = intern(&merged)?;
-                    queue.push(edge.to);
+                    queue.push_unless_queued(edge.to);
                 }
             }
 

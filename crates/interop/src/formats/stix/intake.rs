@@ -60,7 +60,7 @@ pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> 
 
         summaries.push(IntakeSummary {
             uuid: Some(document.read_or_derive_uuid(NO_SECRET)),
-            timestamp: document.version(),
+            timestamp: document.read_or_derive_version(),
             digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), skipped_objects.as_bytes()])),
             label: summarise_label(&analysis),
             distribution: None,
@@ -243,7 +243,7 @@ fn for_each_document(
     let invalid = |error| IntakeError::from_json_error(file, error);
     for value in json::parse_sequence(file).map_err(invalid)? {
         let value = value.map_err(invalid)?;
-        let offset = json::offset_in(file, value.raw);
+        let offset = json::find_token_offset(file, value.raw);
         visit(&StixDocument::from_json(&value).map_err(|error| to_intake_error(error).with_position(file, offset))?)?;
     }
     Ok(())

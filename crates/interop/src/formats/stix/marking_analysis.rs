@@ -71,12 +71,12 @@ impl<'a> MarkingAnalysis<'a> {
 
         // A marking definition must reach everybody who gets an object that uses it. Likewise, record for each
         // creator the least restricted reference to it.
-        analysis.record_creators();
+        analysis.record_creator_markings();
         analysis.record_widest_and_strictest_markings();
         analysis.derive_unlabelled_definition_markings(&analyser.mentions);
 
         // Finally, flag the objects that identify a victim or may describe a person.
-        analysis.assign_roles(&analyser.mentions);
+        analysis.mark_victims_and_unexplained_persons(&analyser.mentions);
         Ok(analysis)
     }
 
@@ -267,7 +267,7 @@ impl<'a> MarkingAnalysis<'a> {
         }
     }
 
-    fn record_creators(&mut self) {
+    fn record_creator_markings(&mut self) {
         let property = [Step::Key("created_by_ref".to_owned())];
         for facts in self.objects.iter().take(self.own) {
             if let Some(creator) = &facts.creator {
@@ -307,7 +307,7 @@ impl<'a> MarkingAnalysis<'a> {
         }
     }
 
-    fn assign_roles(&mut self, mentions: &ObjectMentions<'_>) {
+    fn mark_victims_and_unexplained_persons(&mut self, mentions: &ObjectMentions<'_>) {
         let creators: HashSet<_> = self.objects.iter().filter_map(|facts| facts.creator.clone()).collect();
         for facts in &mut self.objects {
             let is_explained = mentions.senders.contains(&facts.id) || creators.contains(&facts.id);

@@ -63,7 +63,7 @@ impl MarkingDefinitions {
     }
 
     /// Resolves a marking reference. A missing definition could mean anything, so it holds the object for review.
-    pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+    pub(super) fn resolve_and_track_unreadable(&mut self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
         let stated = match self.known.get(id) {
             Some(stated) => stated.clone(),
             None => {
@@ -121,13 +121,13 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
 
     // The name, the content and the extensions can each state labels.
     let name = read_text(definition, "name").unwrap_or_default();
-    read_name_label(definition, &name, &mut labels);
-    read_opencti_label(definition, &mut labels);
+    collect_name_label(definition, &name, &mut labels);
+    collect_opencti_label(definition, &mut labels);
     let is_content_understood = match read_text(definition, "definition_type") {
-        Some(kind) => read_content(definition, &kind, &name, &mut labels),
+        Some(kind) => try_collect_content_labels(definition, &kind, &name, &mut labels),
         None => false,
     };
-    let are_extensions_understood = read_extensions(definition, &mut labels);
+    let are_extensions_understood = try_collect_all_extension_labels(definition, &mut labels);
 
     // If there are extensions, all must be understood; otherwise the content or the id must be. An unknown definition
     // could mean anything, so the objects that use it wait for a person's review.
@@ -140,7 +140,7 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
 }
 
 /// Reads a definition's name, which can be a label itself, or a phrase such as "do not share".
-fn read_name_label(definition: &Value<'_>, name: &str, labels: &mut LabelCollector<'_>) {
+fn collect_name_label(definition: &Value<'_>, name: &str, labels: &mut LabelCollector<'_>) {
     let label = Label::from_text(name);
     if matches!(label, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
         labels.add_label(label, name);
@@ -150,7 +150,7 @@ fn read_name_label(definition: &Value<'_>, name: &str, labels: &mut LabelCollect
 }
 
 /// OpenCTI puts labels that STIX cannot define into a property of its own.
-fn read_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>) {
+fn collect_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>) {
     let Some(property) = definition.get(OPENCTI_LABEL) else { return };
     match property.text() {
         Some(label) => labels.add_label_or_terms(&label),
@@ -159,16 +159,16 @@ fn read_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>) {
 }
 
 /// Reads every extension but OpenCTI's. Returns whether all are understood, or `None` if there is none.
-fn read_extensions(definition: &Value<'_>, labels: &mut LabelCollector<'_>) -> Option<bool> {
+fn try_collect_all_extension_labels(definition: &Value<'_>, labels: &mut LabelCollector<'_>) -> Option<bool> {
     let mut are_understood = None;
     for (key, extension) in iter_properties(definition.get("extensions")).filter(|(key, _)| *key != OPENCTI_EXTENSION) {
-        *are_understood.get_or_insert(true) &= read_extension(key, extension, labels);
+        *are_understood.get_or_insert(true) &= try_collect_extension_labels(key, extension, labels);
     }
     are_understood
 }
 
 /// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.
-fn read_content(definition: &Value<'_>, kind: &str, name: &str, labels: &mut LabelCollector<'_>) -> bool {
+fn try_collect_content_labels(definition: &Value<'_>, kind: &str, name: &str, labels: &mut LabelCollector<'_>) -> bool {
     let content = match definition.get("definition") {
         Some(content) => {
             let member = content.fields().find(|(key, _)| key.eq_ignore_ascii_case(kind));
@@ -181,14 +181,14 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, labels: &mut Lab
         ("tlp", Some(colour)) => labels.add_label(Label::from_colour(strip_scheme(&colour, "tlp:")), &colour),
         ("pap", Some(colour)) => add_pap_label(&colour, labels),
         ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
-        ("statement", Some(text)) => read_statement(&text, labels),
+        ("statement", Some(text)) => collect_statement_labels(&text, labels),
         _ => return false,
     }
     true
 }
 
 /// Reads a statement as a label, or as terms of use that may contain restriction hints.
-fn read_statement(text: &str, labels: &mut LabelCollector<'_>) {
+fn collect_statement_labels(text: &str, labels: &mut LabelCollector<'_>) {
     /// Minimum words for a statement to count as a sentence rather than a mistyped label.
     const SENTENCE_WORDS_MIN: usize = 4;
 
@@ -228,14 +228,14 @@ fn needs_review(signs: RestrictionSigns) -> bool {
 }
 
 /// Reads a marking extension, and returns whether it was understood.
-fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<'_>) -> bool {
+fn try_collect_extension_labels(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<'_>) -> bool {
     match key {
         TLP_2_EXTENSION => read_text(extension, "tlp_2_0")
             .map(|colour_name| labels.add_label(Label::from_colour(&colour_name), &colour_name))
             .is_some(),
         PAP_EXTENSION => read_text(extension, "pap").map(|colour| add_pap_label(&colour, labels)).is_some(),
         IEP_2_EXTENSION => {
-            iep::read_policy(extension, labels);
+            iep::collect_policy_labels(extension, labels);
             true
         }
         acs::EXTENSION => acs::is_public(extension),

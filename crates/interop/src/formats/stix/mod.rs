@@ -46,7 +46,7 @@ pub use crate::formats::stix::intake::normalise_validated;
 use crate::formats::stix::marking_definitions::MarkingDefinitions;
 use crate::formats::stix::object_markings::ObjectMarkings;
 pub use crate::formats::stix::pattern::PatternLimit;
-pub(crate) use crate::formats::stix::rebuild::{DefaultTlpMode, for_each_valid_object};
+pub(crate) use crate::formats::stix::rebuild::{DefaultTlpMode, rebuild_and_visit_valid_objects};
 pub use crate::formats::stix::stored::{StoredDependencies, StoredObject, answers_in};
 pub(crate) use crate::formats::stix::validate::is_observable;
 pub use crate::formats::stix::validate::{InvalidStixObject, validate};
@@ -65,7 +65,7 @@ pub use self::{
 /// # Errors
 /// The input is not strict JSON, or not STIX.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
-    read_document(&json::parse(native)?)
+    read_document_markings(&json::parse(native)?)
 }
 
 pub(crate) fn is_stix(document: &Value<'_>) -> bool {
@@ -79,8 +79,8 @@ pub(crate) fn is_stix(document: &Value<'_>) -> bool {
 /// Lists the markings (handling rules, such as a TLP level) that a STIX document states: one for each object, and
 /// one for each property that a granular marking singles out. The document is a bundle or a single object. What
 /// objects would inherit from each other is not included.
-pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
-    let objects = objects_of(document)?;
+pub(crate) fn read_document_markings(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
+    let objects = extract_stix_objects(document)?;
     let mut warnings = Vec::new();
 
     // Read all definitions first, because an object may refer to one that comes after it.
@@ -130,7 +130,7 @@ fn add_marked_properties(
     Ok(())
 }
 
-fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {
+fn extract_stix_objects<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {
     let objects: &[Value<'a>] = match &document.kind {
         Kind::Array(members) => members,
         Kind::Object(_) => match document.text_at("type").as_deref() {

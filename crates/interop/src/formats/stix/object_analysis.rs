@@ -22,7 +22,7 @@ use super::values::iter_properties;
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::signs;
 use crate::values::json::{self, Value};
-use crate::values::labelling::{StatedHandling, escape_for_display, fold_case_and_spaces};
+use crate::values::labelling::{StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
 
 /// Maximum number of warnings per document, since every object can raise the same one.
 pub(super) const WARNINGS_MAX: usize = 20;
@@ -204,7 +204,7 @@ impl<'a> ObjectAnalyser<'a> {
                 is_foreign: false,
                 imposed: imposed.get(position),
             };
-            self.add_object(&object, &context)?;
+            self.analyse_and_add_object(&object, &context)?;
         }
         Ok(())
     }
@@ -223,7 +223,7 @@ impl<'a> ObjectAnalyser<'a> {
                 is_foreign: object.is_foreign,
                 imposed: object.floor,
             };
-            self.add_object(&object.value, &context)?;
+            self.analyse_and_add_object(&object.value, &context)?;
         }
         Ok(())
     }
@@ -231,7 +231,7 @@ impl<'a> ObjectAnalyser<'a> {
     /// Reads what one STIX object says about itself, and appends these facts to `self.objects`: its labels, its
     /// references, and whether it may identify a person or victim. The marking (handling rules) recorded here is
     /// the starting point; a later step adds what the object inherits from others.
-    fn add_object(&mut self, object: &Value<'a>, context: &ObjectContext<'_>) -> Result<(), ParseError> {
+    fn analyse_and_add_object(&mut self, object: &Value<'a>, context: &ObjectContext<'_>) -> Result<(), ParseError> {
         let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
         let id = read_text(object, "id").unwrap_or_default();
         let type_name = read_text(object, "type").unwrap_or_default();
@@ -288,7 +288,7 @@ impl<'a> ObjectAnalyser<'a> {
         let parts = self.apply_granular_markings(type_name, explicit.parts, &mut whole)?;
 
         // Only the roles above `Attacker`, such as a victim, need protection.
-        let role = stated_role(object);
+        let role = read_role_from_labels(object);
         if role > Some(IdentifierRole::Attacker) {
             whole.role = whole.role.max(role);
         }
@@ -411,9 +411,9 @@ pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
     add_limits(marking, HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) })
 }
 
-pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {
+pub(super) fn read_role_from_labels(object: &Value<'_>) -> Option<IdentifierRole> {
     let labels = read_string_list(object, "labels");
-    labels.iter().filter_map(|label| IdentifierRole::of_tag(&fold_case_and_spaces(label))).max()
+    labels.iter().filter_map(|label| IdentifierRole::of_tag(&lowercase_and_remove_whitespace(label))).max()
 }
 
 /// The strictest TLP clearly stated in an object's text, which the publisher's label must not undercut. Other signs are read later.

@@ -45,7 +45,7 @@ impl ObjectMarkings {
         for stated in referenced.as_deref().unwrap_or_default() {
             collector.merge_handling(stated);
         }
-        read_label_tags(object, &mut collector);
+        collect_label_tags(object, &mut collector);
 
         // A list that could not be read may hide any restriction.
         if referenced.is_none() {
@@ -87,7 +87,7 @@ fn group_by_selector(
 }
 
 /// Reads the tags in an object's `labels`. A malformed list holds the object for review.
-fn read_label_tags(object: &Value<'_>, collector: &mut LabelCollector<'_>) {
+fn collect_label_tags(object: &Value<'_>, collector: &mut LabelCollector<'_>) {
     let Some(list) = object.get("labels") else { return };
     match parse_string_array(list) {
         Some(labels) => labels.iter().for_each(|label| collector.add_tag(label)),
@@ -103,7 +103,7 @@ fn resolve_marking_refs(
 ) -> Option<Vec<StatedHandling>> {
     let Some(refs) = object.get("object_marking_refs") else { return Some(Vec::new()) };
     let ids: BTreeSet<String> = parse_string_array(refs)?.into_iter().collect();
-    Some(ids.iter().map(|id| definitions.resolve(id, warnings)).collect())
+    Some(ids.iter().map(|id| definitions.resolve_and_track_unreadable(id, warnings)).collect())
 }
 
 /// Resolves `granular_markings` per selector; `None` if it is malformed or has too many selectors.
@@ -137,7 +137,7 @@ fn resolve_granular_entry(
     warnings: &mut Vec<Warning>,
 ) -> Option<StatedHandling> {
     match entry.get("marking_ref") {
-        Some(id) => Some(definitions.resolve(&id.text()?, warnings)),
+        Some(id) => Some(definitions.resolve_and_track_unreadable(&id.text()?, warnings)),
         // An entry that only states a language restricts nothing.
         None if entry.get("lang").is_some() => Some(StatedHandling::default()),
         None => None,
@@ -214,7 +214,7 @@ impl NestedMarkingReader<'_> {
     /// Applies every marking definition whose id occurs in `value`.
     fn apply_marking_refs(&mut self, value: &Value<'_>, scope: &[Step]) {
         if let Some(id) = value.text().filter(|text| text.starts_with("marking-definition--")) {
-            let stated = self.definitions.resolve(&id, self.warnings);
+            let stated = self.definitions.resolve_and_track_unreadable(&id, self.warnings);
             self.merge_handling_at_scope(scope, &keep_only_restrictions(&stated));
         }
         value.fields().for_each(|(_, inside)| self.apply_marking_refs(inside, scope));

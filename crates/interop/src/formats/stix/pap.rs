@@ -31,7 +31,7 @@ impl RedPapLabeller {
         let mut ids = BTreeSet::new();
         json::each_member(view.units(), &[OBJECTS], |member| {
             let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
-            if is_definition(&object) {
+            if is_marking_definition(&object) {
                 known.add_if_marking_definition(&object, &mut Vec::new());
                 ids.extend(object.text_at("id").map(String::from));
             }
@@ -41,20 +41,20 @@ impl RedPapLabeller {
     }
 
     /// The object with the label, or `None` if it needs none. `granular` are the definitions that mark its properties.
-    pub(super) fn add_label(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
-        if marking.pap != Pap::Red || is_definition(object) {
+    pub(super) fn add_red_pap_if_missing(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
+        if marking.pap != Pap::Red || is_marking_definition(object) {
             return None;
         }
         let mut references: Vec<String> =
             read_string_list(object, "object_marking_refs").into_iter().map(Into::into).collect();
-        if references.iter().chain(granular).any(|id| self.known.resolve(id, &mut Vec::new()).pap == Some(Pap::Red)) {
+        if references.iter().chain(granular).any(|id| self.known.resolve_and_track_unreadable(id, &mut Vec::new()).pap == Some(Pap::Red)) {
             return None;
         }
 
         if self.widest.as_ref().is_none_or(|widest| marking.tlp < widest.tlp) {
             self.widest = Some(marking.clone());
         }
-        references.push(self.id()?.to_owned());
+        references.push(self.definition_id()?.to_owned());
         let references: Vec<String> = references.iter().map(|id| quote_json_string(id)).collect();
 
         let mut edited = ObjectEditor::from_object(object);
@@ -64,17 +64,17 @@ impl RedPapLabeller {
 
     /// The label's definition and the marking to serve it under, if it was used and the view lacks it.
     pub(super) fn into_definition(self) -> Option<(String, Marking)> {
-        if self.ids.contains(self.id()?) {
+        if self.ids.contains(self.definition_id()?) {
             return None;
         }
         Some((self.definition.to_string(), self.widest?))
     }
 
-    fn id(&self) -> Option<&str> {
+    fn definition_id(&self) -> Option<&str> {
         self.definition.get("id")?.as_str()
     }
 }
 
-fn is_definition(object: &Value<'_>) -> bool {
+fn is_marking_definition(object: &Value<'_>) -> bool {
     object.text_at("type").as_deref() == Some("marking-definition")
 }

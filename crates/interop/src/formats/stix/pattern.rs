@@ -97,7 +97,7 @@ impl<'t> Parser<'t> {
 
     fn parse_term(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
         let restricts = if self.consume_symbol("(") {
-            self.check_limit(depth < DEPTH_MAX, PatternLimit::Depth)?;
+            self.enforce_limit(depth < DEPTH_MAX, PatternLimit::Depth)?;
             let restricts = self.parse_expression(is_in_brackets, depth + 1)?;
             self.expect_symbol(")")?;
             restricts
@@ -240,7 +240,7 @@ impl<'t> Parser<'t> {
         Some(values)
     }
 
-    fn check_limit(&mut self, is_within: bool, limit: PatternLimit) -> Option<()> {
+    fn enforce_limit(&mut self, is_within: bool, limit: PatternLimit) -> Option<()> {
         if !is_within {
             self.exceeded.get_or_insert(limit);
             return None;
@@ -250,7 +250,7 @@ impl<'t> Parser<'t> {
 
     fn parse_literal(&mut self) -> Option<String> {
         self.values += 1;
-        self.check_limit(self.values <= VALUES_MAX, PatternLimit::Values)?;
+        self.enforce_limit(self.values <= VALUES_MAX, PatternLimit::Values)?;
 
         self.rest = self.rest.trim_start();
         // Timestamps, hexadecimal and binary constants.

@@ -33,7 +33,7 @@ pub(crate) enum DefaultTlpMode {
 /// Rebuilds the STIX objects in a reader's copy of a document (`view`), from which policy may have removed parts.
 /// Each object that is valid, if need be after repair, is passed to `visit` with the strictest marking (handling
 /// rules) of its disclosed parts. The others are left out, and returned as losses, counted by type.
-pub(crate) fn for_each_valid_object(
+pub(crate) fn rebuild_and_visit_valid_objects(
     view: &VerifiedView,
     defaults: DefaultTlpMode,
     mut visit: impl FnMut(&Value<'_>, Marking),
@@ -60,7 +60,7 @@ pub(crate) fn for_each_valid_object(
 
         // Add the PAP:RED label where it is needed. Each edit gives new text, which is parsed again.
         let labelled = match &mut labeller {
-            Some(labeller) => labeller.add_label(&object, marking, &granular_marking_refs(&object)),
+            Some(labeller) => labeller.add_red_pap_if_missing(&object, marking, &granular_marking_refs(&object)),
             None => None,
         };
         if let Some(text) = &labelled {
@@ -116,7 +116,7 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
             Ok(())
         })?;
     } else {
-        for_each_valid_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
+        rebuild_and_visit_valid_objects(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
 
     wrap_objects(view, objects, count)

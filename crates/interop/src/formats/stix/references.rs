@@ -76,7 +76,7 @@ impl MarkingGraph {
         let mut current_object = None;
         for (node, unit) in units.iter().enumerate() {
             let path = unit.attributes.first().and_then(|field| field.path.get(..2));
-            if let Some(id) = own_id(&unit) {
+            if let Some(id) = read_own_id(&unit) {
                 let modified = read_property_text(&unit, "modified").and_then(|time| time.parse::<Timestamp>().ok());
                 versions.entry(id).or_default().push(VersionNode { modified, node });
                 translations.record_if_translation(&unit, node);
@@ -184,7 +184,7 @@ fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Res
             // If the target becomes stricter, its own edges must be followed again.
             if tighten_marking(target, &source)? {
                 has_changed = true;
-                queue.push(to);
+                queue.push_unless_queued(to);
             }
         }
 
@@ -215,7 +215,7 @@ fn tighten_marking(target: &mut Marking, source: &Marking) -> Result<bool, Parse
 }
 
 /// The id of the object whose main unit this is.
-pub(super) fn own_id(unit: &Unit) -> Option<IdSuffix> {
+pub(super) fn read_own_id(unit: &Unit) -> Option<IdSuffix> {
     read_id_property(unit, "id")
 }
 

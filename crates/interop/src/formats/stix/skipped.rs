@@ -36,8 +36,8 @@ impl<'f> LineCounter<'f> {
         Self { file, offset: 0, line: 1 }
     }
 
-    fn locate(&mut self, value: &Value<'_>) -> (usize, usize) {
-        let offset = json::offset_in(self.file, value.raw);
+    fn advance_to_value(&mut self, value: &Value<'_>) -> (usize, usize) {
+        let offset = json::find_token_offset(self.file, value.raw);
         self.line += self.file.get(self.offset..offset).unwrap_or_default().iter().filter(|c| **c == b'\n').count();
         self.offset = offset;
         (offset, self.line)
@@ -129,7 +129,7 @@ fn validate_and_repair_objects(
 
         // Check the limit early, because parsing would detect it only after far more work.
         if value_count > VALUES_MAX {
-            let (offset, _) = lines.locate(&object);
+            let (offset, _) = lines.advance_to_value(&object);
             return Err((offset, TOO_MANY_VALUES.to_string()));
         }
 
@@ -152,7 +152,7 @@ impl ValidationResults {
         // Describe the fault for the user, counting objects from 1.
         let id = read_text(object, "id").map(|id| format!(" ({})", escape_for_display(&id))).unwrap_or_default();
         let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
-        let (offset, line) = lines.locate(object);
+        let (offset, line) = lines.advance_to_value(object);
 
         if self.faults.len() == SKIPPED_MAX {
             return Err((offset, format!("{cause}; more than {SKIPPED_MAX} objects are invalid")));
@@ -251,6 +251,6 @@ impl<'a> OutsideObjects<'a> {
         };
         let entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
         let objects = entries.filter_map(|entry| entry.get("object").cloned()).map(object).collect();
-        Self { objects, answers: document.reviewer_answers(), ignores_missing: false }
+        Self { objects, answers: document.parse_reviewed_tlp_levels(), ignores_missing: false }
     }
 }

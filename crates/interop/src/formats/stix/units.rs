@@ -12,12 +12,12 @@ use super::document::{OBJECTS, StixDocument};
 use super::lattice::{merge_strictest, unrestricted_marking};
 use super::links::is_optional_reference;
 use super::marking_analysis::MarkingAnalysis;
-use super::object_analysis::{ObjectAnalysis, combine_selected_part_limits, stated_role, with_role};
+use super::object_analysis::{ObjectAnalysis, combine_selected_part_limits, read_role_from_labels, with_role};
 use super::selector;
 use super::validate::{read_text, read_timestamp, split_id};
 use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
 use crate::formats::format::ParseError;
-use crate::formats::indicator::derived_uuid;
+use crate::formats::indicator::derive_name_based_uuid;
 use crate::values::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quote_json_string};
 
 /// The member of the container that names the creator. It is not in the document.
@@ -84,7 +84,7 @@ fn split_bundle(bundle: &Value<'_>, container: UnitSpec, rule: &StixSplitRule<'_
     let mut value_count = 0;
     let mut last_counted = None;
     json::cut(bundle, container, |place, value| {
-        let spec = rule.unit_spec_at(place, value);
+        let spec = rule.choose_unit_spec(place, value);
 
         // Count each object's values once, although the rule is called twice for the first object.
         if let ([_, Step::Index(position)], Some(spec)) = (place, &spec)
@@ -106,7 +106,7 @@ pub(super) fn split_outside_objects(
     let root =
         Value { raw: "", kind: Kind::Object(vec![(OBJECTS.into(), Value { raw: "", kind: Kind::Array(objects) })]) };
     let container = UnitSpec::new(UnitKind::Container, PROPERTY, unrestricted_marking());
-    Ok(json::cut(&root, container, |place, value| Ok(rule.unit_spec_at(place, value)))?.into_iter().skip(1))
+    Ok(json::cut(&root, container, |place, value| Ok(rule.choose_unit_spec(place, value)))?.into_iter().skip(1))
 }
 
 struct DocumentMetadata {
@@ -215,11 +215,11 @@ struct StixSplitRule<'r, 'a> {
 }
 
 impl StixSplitRule<'_, '_> {
-    fn unit_spec_at(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+    fn choose_unit_spec(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let other = |marking: &Marking| UnitSpec::new(UnitKind::Other, PROPERTY, marking.clone());
         match place {
-            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object_unit_spec(*at, self.objects.get(*at)?, value)),
-            [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property_unit_spec(*at, inside, value),
+            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.build_object_unit_spec(*at, self.objects.get(*at)?, value)),
+            [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.choose_property_unit_spec(*at, inside, value),
             [Step::Key(CREATOR)] => self.metadata?.creator.as_ref()?.marking.as_ref().map(other),
             [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
             // A custom property of the bundle may be about any object.
@@ -228,7 +228,7 @@ impl StixSplitRule<'_, '_> {
         }
     }
 
-    fn object_unit_spec(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
+    fn build_object_unit_spec(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
         let is_creator = facts.type_name() == "identity" && self.analysis.creators.contains_key(&facts.id);
         let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
         let mut part = UnitSpec::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
@@ -258,7 +258,7 @@ impl StixSplitRule<'_, '_> {
         }
 
         let copies = collect_copied_properties(facts, object);
-        let has_stated_role = stated_role(object).is_some();
+        let has_stated_role = read_role_from_labels(object).is_some();
         let mut markings_by_property = HashMap::new();
         let mut units = Vec::with_capacity(values.len());
 
@@ -281,7 +281,7 @@ impl StixSplitRule<'_, '_> {
             }
 
             // Include the document's UUID, so that two documents converted to MISP never share an attribute UUID.
-            let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
+            let uuid = Some(derive_name_based_uuid(&self.uuid, &format!("{} {number}", facts.id)));
             units.push(DerivedUnit {
                 kind: UnitKind::Attribute,
                 type_name: type_name.to_owned(),
@@ -297,7 +297,7 @@ impl StixSplitRule<'_, '_> {
     /// without the rest of the object. That is so for labels (except a creator's), for granular markings (STIX's way
     /// to restrict single properties) and the properties that they select, and for optional references whose target
     /// may be hidden. Returns `None` for any other value.
-    fn property_unit_spec(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+    fn choose_property_unit_spec(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let facts = self.objects.get(position)?;
         let granular = facts.granular_marking_at(path_in_object);
 

@@ -158,7 +158,7 @@ pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, Inv
 
 /// Parses an indicator's pattern and counts its values. Patterns in other languages, such as YARA, are not parsed.
 fn count_pattern_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
-    let Some(source) = stix_pattern(object) else { return Ok(0) };
+    let Some(source) = read_stix_pattern(object) else { return Ok(0) };
     match Pattern::parse(&source) {
         Ok(pattern) => Ok(pattern.comparisons.len()),
         Err(PatternParseError::Syntax(position)) => Err(InvalidStixObject::Pattern(position)),
@@ -252,7 +252,7 @@ pub(super) fn read_timestamp(object: &Value<'_>, key: &str) -> Option<Timestamp>
 }
 
 /// The pattern of an indicator, if it is in STIX's own language.
-pub(super) fn stix_pattern<'a>(indicator: &Value<'a>) -> Option<Cow<'a, str>> {
+pub(super) fn read_stix_pattern<'a>(indicator: &Value<'a>) -> Option<Cow<'a, str>> {
     let is_stix = read_text(indicator, "pattern_type").is_none_or(|language| language == "stix");
     if !is_stix {
         return None;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::pattern::{Comparison, Pattern};
-use super::validate::{is_observable, read_text, stix_pattern};
+use super::validate::{is_observable, read_text, read_stix_pattern};
 use crate::formats::format::ParseError;
 use crate::formats::indicator::RULE_TYPES;
 use crate::values::json::Value;
@@ -57,7 +57,7 @@ pub(super) fn extract_values(object: &Value<'_>, type_name: &str) -> Vec<StixVal
 /// Extracts the values of an indicator's pattern. A value is for detection only if matching it alone satisfies the
 /// pattern.
 fn extract_indicator_values(indicator: &Value<'_>) -> Vec<StixValue> {
-    let mut values = match stix_pattern(indicator) {
+    let mut values = match read_stix_pattern(indicator) {
         Some(source) => extract_pattern_values(source),
         None => Vec::from_iter(extract_rule(indicator)),
     };
@@ -173,7 +173,7 @@ pub(super) fn iter_properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Ite
 fn to_misp_attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
     // A hash is typed by its algorithm, which STIX spells `SHA-256` and MISP `sha256`.
     if let Some(algorithm) = property.strip_prefix("hashes.") {
-        return hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
+        return find_misp_hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
     }
 
     Some(match (type_name, property) {
@@ -232,7 +232,7 @@ fn to_search_only_type(type_name: &str, property: &str) -> Option<&'static str> 
     })
 }
 
-fn hash_type(type_name: &str, algorithm: &str) -> Option<&'static str> {
+fn find_misp_hash_type(type_name: &str, algorithm: &str) -> Option<&'static str> {
     const OF_FILES: [&str; 10] =
         ["md5", "sha1", "sha224", "sha256", "sha384", "sha512", "sha3-256", "sha3-512", "ssdeep", "tlsh"];
     match (type_name, algorithm) {

@@ -35,13 +35,13 @@ impl VersionGroups {
         let current = history.first().and_then(|group| group.first()).copied().unwrap_or_default();
         for (age, group) in history.iter().enumerate() {
             for &position in group {
-                self.set_current(position, current, age > 0);
+                self.record_version_status(position, current, age > 0);
             }
         }
         self.histories.push(history);
     }
 
-    fn set_current(&mut self, position: usize, current: usize, is_replaced: bool) {
+    fn record_version_status(&mut self, position: usize, current: usize, is_replaced: bool) {
         if let Some(slot) = self.current_positions.get_mut(position) {
             *slot = current;
         }

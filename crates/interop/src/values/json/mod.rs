@@ -17,7 +17,7 @@ pub use crate::values::error::{JsonError, JsonErrorKind};
 pub use document::DocumentBuilder;
 pub(crate) use document::{quote_json_string, write_key};
 pub use marks::marks;
-pub(crate) use parser::offset_in;
+pub(crate) use parser::find_token_offset;
 pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
 pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
 pub(crate) use steps::PathStepAllocator;

@@ -85,7 +85,7 @@ impl<'a> Value<'a> {
 }
 
 /// Where a token of a parsed text starts in that text.
-pub(crate) fn offset_in(text: &[u8], token: &str) -> usize {
+pub(crate) fn find_token_offset(text: &[u8], token: &str) -> usize {
     token.as_ptr().addr().saturating_sub(text.as_ptr().addr())
 }
 
@@ -140,7 +140,7 @@ pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
 /// # Errors
 /// As [`parse`]. The sequence ends with its first error.
 pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
-    let mut parser = Parser::new(decode_document(bytes)?, LONG_LEVELS_MAX);
+    let mut parser = Parser::new(validate_size_and_encoding(bytes)?, LONG_LEVELS_MAX);
     Ok(std::iter::from_fn(move || {
         parser.skip_space();
         // Each concatenated file may have its own byte order mark.
@@ -159,7 +159,7 @@ pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-fn decode_document(bytes: &[u8]) -> Result<&str, JsonError> {
+fn validate_size_and_encoding(bytes: &[u8]) -> Result<&str, JsonError> {
     if bytes.len() as u64 > OBJECT_BYTES_MAX {
         return Err(JsonError { offset: bytes.len(), fault: JsonErrorKind::TooLarge });
     }
@@ -170,10 +170,10 @@ fn decode_document(bytes: &[u8]) -> Result<&str, JsonError> {
 }
 
 fn parse_document(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
-    let mut parser = Parser::new(decode_document(bytes)?, long_levels);
+    let mut parser = Parser::new(validate_size_and_encoding(bytes)?, long_levels);
     let value = parser.parse_value(0)?;
     parser.skip_space();
-    if parser.peek().is_none() { Ok(value) } else { Err(parser.error_at_offset(JsonErrorKind::Trailing)) }
+    if parser.peek().is_none() { Ok(value) } else { Err(parser.error_at_current_offset(JsonErrorKind::Trailing)) }
 }
 
 /// The decoded key of an object's member.
@@ -202,7 +202,7 @@ impl<'a> Parser<'a> {
     /// The next member of an array whose text was read before.
     fn next_member(&mut self) -> Option<Value<'a>> {
         self.skip_space();
-        self.consume_byte(b',');
+        self.consume_byte_if_next(b',');
         self.skip_space();
         self.peek()?;
         self.values = 0;
@@ -213,11 +213,11 @@ impl<'a> Parser<'a> {
         self.skip_space();
         self.values += 1;
         if self.values > ATTRIBUTES_MAX {
-            return Err(self.error_at_offset(JsonErrorKind::Count));
+            return Err(self.error_at_current_offset(JsonErrorKind::Count));
         }
         let start = self.offset;
         let kind = match self.peek() {
-            None => return Err(self.error_at_offset(JsonErrorKind::End)),
+            None => return Err(self.error_at_current_offset(JsonErrorKind::End)),
             Some(b'{') => Kind::Object(self.parse_object(depth)?),
             Some(b'[') => self.parse_array(depth)?,
             Some(b'"') => self.skip_string().map(|_| Kind::Scalar)?,
@@ -236,14 +236,14 @@ impl<'a> Parser<'a> {
         let mut later_keys = BTreeSet::new();
 
         self.skip_space();
-        if self.consume_byte(b'}') {
+        if self.consume_byte_if_next(b'}') {
             return Ok(members);
         }
 
         loop {
             self.skip_space();
             if members.len() == KEYS_MAX {
-                return Err(self.error_at_offset(JsonErrorKind::Keys));
+                return Err(self.error_at_current_offset(JsonErrorKind::Keys));
             }
 
             let start = self.offset;
@@ -265,7 +265,7 @@ impl<'a> Parser<'a> {
     /// Consumes what follows a member: the `closing` bracket or a comma. Returns whether the container has ended.
     fn consume_end_or_comma(&mut self, closing: u8) -> Result<bool, JsonError> {
         self.skip_space();
-        if self.consume_byte(closing) {
+        if self.consume_byte_if_next(closing) {
             return Ok(true);
         }
         self.expect_byte(b',')?;
@@ -298,7 +298,7 @@ impl<'a> Parser<'a> {
         let mut members = Vec::new();
 
         self.skip_space();
-        if self.consume_byte(b']') {
+        if self.consume_byte_if_next(b']') {
             return Ok(Kind::Array(members));
         }
 
@@ -337,7 +337,7 @@ impl<'a> Parser<'a> {
 
     fn enter_container(&mut self, depth: usize) -> Result<(), JsonError> {
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.error_at_offset(JsonErrorKind::Depth));
+            return Err(self.error_at_current_offset(JsonErrorKind::Depth));
         }
         self.offset += 1;
         Ok(())
@@ -350,7 +350,7 @@ impl<'a> Parser<'a> {
         loop {
             self.offset += count_plain_bytes(self.bytes.get(self.offset..).unwrap_or_default());
             match self.peek() {
-                None => return Err(self.error_at_offset(JsonErrorKind::End)),
+                None => return Err(self.error_at_current_offset(JsonErrorKind::End)),
                 Some(b'"') => {
                     self.offset += 1;
                     return Ok(has_escape);
@@ -359,7 +359,7 @@ impl<'a> Parser<'a> {
                     self.skip_escape()?;
                     has_escape = true;
                 }
-                Some(_) => return Err(self.error_at_offset(JsonErrorKind::Control)),
+                Some(_) => return Err(self.error_at_current_offset(JsonErrorKind::Control)),
             }
         }
     }
@@ -378,13 +378,13 @@ impl<'a> Parser<'a> {
                 _ => Ok(()),
             },
             Some(_) => Err(JsonError { offset: start, fault: JsonErrorKind::Escape }),
-            None => Err(self.error_at_offset(JsonErrorKind::End)),
+            None => Err(self.error_at_current_offset(JsonErrorKind::End)),
         }
     }
 
     fn expect_low_surrogate(&mut self, start: usize) -> Result<(), JsonError> {
         let lone = JsonError { offset: start, fault: JsonErrorKind::Surrogate };
-        let is_escape = self.consume_byte(b'\\') && self.peek() == Some(b'u');
+        let is_escape = self.consume_byte_if_next(b'\\') && self.peek() == Some(b'u');
         if is_escape && matches!(self.parse_code_unit()?, 0xdc00..=0xdfff) { Ok(()) } else { Err(lone) }
     }
 
@@ -394,7 +394,7 @@ impl<'a> Parser<'a> {
         let mut unit = 0;
         for _ in 0..4 {
             let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
-            unit = unit << 4 | digit.ok_or_else(|| self.error_at_offset(JsonErrorKind::Escape))? as u16;
+            unit = unit << 4 | digit.ok_or_else(|| self.error_at_current_offset(JsonErrorKind::Escape))? as u16;
             self.offset += 1;
         }
         Ok(unit)
@@ -404,21 +404,21 @@ impl<'a> Parser<'a> {
     /// RFC 8259, section 6. The number is not converted, so it keeps its exact spelling and precision.
     fn skip_number(&mut self) -> Result<(), JsonError> {
         // Build the error first, so that it points at the start of the number.
-        let malformed = self.error_at_offset(JsonErrorKind::Number);
+        let malformed = self.error_at_current_offset(JsonErrorKind::Number);
 
         // The integer part is a single zero, or digits that do not begin with one.
-        self.consume_byte(b'-');
-        if !self.consume_byte(b'0') && self.skip_digits() == 0 {
+        self.consume_byte_if_next(b'-');
+        if !self.consume_byte_if_next(b'0') && self.skip_digits() == 0 {
             return Err(malformed);
         }
 
         // The fraction and the exponent are optional, but each needs a digit.
-        if self.consume_byte(b'.') && self.skip_digits() == 0 {
+        if self.consume_byte_if_next(b'.') && self.skip_digits() == 0 {
             return Err(malformed);
         }
-        if self.consume_byte(b'e') || self.consume_byte(b'E') {
-            if !self.consume_byte(b'+') {
-                self.consume_byte(b'-');
+        if self.consume_byte_if_next(b'e') || self.consume_byte_if_next(b'E') {
+            if !self.consume_byte_if_next(b'+') {
+                self.consume_byte_if_next(b'-');
             }
             if self.skip_digits() == 0 {
                 return Err(malformed);
@@ -457,14 +457,14 @@ impl<'a> Parser<'a> {
         self.bytes.get(self.offset).copied()
     }
 
-    fn consume_byte(&mut self, byte: u8) -> bool {
+    fn consume_byte_if_next(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
         self.offset += usize::from(found);
         found
     }
 
     fn expect_byte(&mut self, byte: u8) -> Result<(), JsonError> {
-        if self.consume_byte(byte) { Ok(()) } else { Err(self.unexpected_input_error()) }
+        if self.consume_byte_if_next(byte) { Ok(()) } else { Err(self.unexpected_input_error()) }
     }
 
     /// Tokens start and end at ASCII characters, so the range is always on character boundaries.
@@ -473,10 +473,10 @@ impl<'a> Parser<'a> {
     }
 
     fn unexpected_input_error(&self) -> JsonError {
-        self.error_at_offset(if self.peek().is_none() { JsonErrorKind::End } else { JsonErrorKind::Unexpected })
+        self.error_at_current_offset(if self.peek().is_none() { JsonErrorKind::End } else { JsonErrorKind::Unexpected })
     }
 
-    fn error_at_offset(&self, fault: JsonErrorKind) -> JsonError {
+    fn error_at_current_offset(&self, fault: JsonErrorKind) -> JsonError {
         JsonError { offset: self.offset, fault }
     }
 }

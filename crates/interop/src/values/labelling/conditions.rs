@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::label::fold_case_and_spaces;
+use super::label::lowercase_and_remove_whitespace;
 
 const NAMESPACE: &str = "cresset";
 /// Plain tags that analysts use without a namespace, and the machine tag that each stands for.
@@ -37,7 +37,7 @@ impl UsageCondition {
         else {
             return Self::None;
         };
-        if IdentifierRole::of_tag(&fold_case_and_spaces(tag)).is_some() {
+        if IdentifierRole::of_tag(&lowercase_and_remove_whitespace(tag)).is_some() {
             return Self::None;
         }
         let (predicate, value) = rest.split_once('=').unwrap_or((rest, ""));
@@ -63,7 +63,7 @@ impl UsageCondition {
 }
 
 /// The tags that state a marking's purposes, lawful bases, licences and dates. Limits of recipients are written as a stricter TLP.
-pub(crate) fn condition_tags(marking: &Marking) -> Vec<String> {
+pub(crate) fn format_condition_tags(marking: &Marking) -> Vec<String> {
     let mut tags = Vec::new();
     for (predicate, time) in [("not-before", marking.not_before), ("destroy-by", marking.destroy_by)] {
         let Some(time) = time else { continue };
@@ -183,9 +183,9 @@ mod tests {
         assert_eq!(*event, expected);
         assert!(attribute.at_least_as_strict_as(&event));
 
-        let written = condition_tags(&event);
+        let written = format_condition_tags(&event);
         let (again, _) = markings(&written.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
-        assert_eq!((written.len(), condition_tags(&again)), (5, written));
+        assert_eq!((written.len(), format_condition_tags(&again)), (5, written));
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub(crate) enum Label<'t> {
 impl<'t> Label<'t> {
     /// A tag of MISP's taxonomies, in any letter case and with any spaces: `tlp:red`, `PAP:RED`, `iep2-policy:tlp="red"`.
     pub(crate) fn from_tag(name: &'t str) -> Self {
-        let known = match fold_case_and_spaces(name).split_once(':') {
+        let known = match lowercase_and_remove_whitespace(name).split_once(':') {
             Some(("tlp", "ex:chr")) => Some(Self::ChathamHouse),
             Some(("tlp", colour)) => parse_tlp_colour(colour).map(Self::Tlp),
             Some(("pap", colour)) => parse_pap(colour).map(Self::Pap),
@@ -53,7 +53,7 @@ impl<'t> Label<'t> {
 
     /// Parses a field that should contain only a TLP level.
     pub(crate) fn from_colour(value: &str) -> Self {
-        match parse_tlp_colour(&fold_case_and_spaces(value)) {
+        match parse_tlp_colour(&lowercase_and_remove_whitespace(value)) {
             Some(tlp) => Self::Tlp(tlp),
             None if has_no_deceptive_characters(value) => Self::Held(HeldReason::UnknownLabel),
             None => Self::Held(HeldReason::LookAlikeLabel),
@@ -160,7 +160,7 @@ const CLASSIFIED: [&str; 5] = ["de-vs", "fr-classif", "eu-classified", "nato-cla
 const UNPROTECTED: [&str; 2] =
     [r#"fr-classif:non-classifiees="NON-CLASSIFIEES""#, r#"fr-classif:non-classifiees="NON-PROTEGE""#];
 
-pub(crate) fn fold_case_and_spaces(label: &str) -> String {
+pub(crate) fn lowercase_and_remove_whitespace(label: &str) -> String {
     label.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_ascii_lowercase()).collect()
 }
 
@@ -219,7 +219,7 @@ const COLOURS: [&str; 6] = ["red", "amber", "green", "clear", "white", "whlte"];
 
 /// Whether a value has no look-alike or invisible characters.
 fn has_no_deceptive_characters(value: &str) -> bool {
-    let value = fold_case_and_spaces(value);
+    let value = lowercase_and_remove_whitespace(value);
     value.is_ascii() && fold_to_skeleton(&value) == value
 }
 

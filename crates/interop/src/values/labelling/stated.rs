@@ -167,7 +167,7 @@ impl<'r> LabelCollector<'r> {
             Label::Tlp(tlp) => self.merge_handling(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
 
             // A level that is only mentioned sets a minimum, but does not count as the element's label.
-            Label::AtLeast(floor) => self.raise_floor(floor, written),
+            Label::AtLeast(floor) => self.raise_minimum_tlp(floor, written),
             Label::NoSync => self.merge_handling(&StatedHandling::default().limit_to_own_organisation()),
             Label::Pap(pap) => self.merge_handling(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
 
@@ -201,7 +201,7 @@ impl<'r> LabelCollector<'r> {
     }
 
     /// Raises the lowest TLP that the element can get, with a warning from TLP:AMBER upwards.
-    fn raise_floor(&mut self, floor: Tlp, written: &str) {
+    fn raise_minimum_tlp(&mut self, floor: Tlp, written: &str) {
         self.stated.floor = self.stated.floor.max(Some(floor));
         if floor >= Tlp::Amber {
             self.warn(Warning::ColourInTag { label: escape_for_display(written), place: self.place.to_owned(), floor });

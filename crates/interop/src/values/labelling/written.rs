@@ -136,7 +136,7 @@ pub(crate) const fn to_four_level_tlp(tlp: Tlp) -> &'static str {
 }
 
 /// The loss caused by [`to_four_level_tlp`], if any.
-pub(crate) fn four_level_tlp_loss(tlp: Tlp) -> Option<Loss> {
+pub(crate) fn describe_four_level_tlp_loss(tlp: Tlp) -> Option<Loss> {
     (tlp == Tlp::AmberStrict).then(|| Loss { what: "TLP:AMBER+STRICT is written as RED".to_owned() })
 }
 

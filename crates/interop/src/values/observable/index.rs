@@ -80,11 +80,11 @@ impl FamilyLayout {
     }
 
     /// Networks are indexed under their nearest supernet with one of these lengths, so an address needs only four lookups.
-    const fn anchor_prefix_lengths(&self) -> [u8; 4] {
+    const fn indexed_prefix_lengths(&self) -> [u8; 4] {
         [self.inner, self.outer, self.outer - OUTER_SPLIT_BITS, 0]
     }
 
-    fn anchor_key(&self, network: &IpNet, anchor: u8) -> IndexKey {
+    fn build_supernet_key(&self, network: &IpNet, anchor: u8) -> IndexKey {
         let levels = [encode_prefix(network, anchor.min(self.outer)), encode_prefix(network, anchor), Vec::new()];
         IndexKey::new(self.networks, levels, &self.widths)
     }
@@ -99,7 +99,7 @@ fn encode_prefix(network: &IpNet, length: u8) -> Vec<u8> {
     }
 }
 
-fn last_labels(name: &DomainName, count: usize) -> Vec<u8> {
+fn encode_last_labels(name: &DomainName, count: usize) -> Vec<u8> {
     let name = name.as_str();
     let start = name.rmatch_indices('.').nth(count - 1).map_or(0, |(dot, _)| dot + 1);
     name.as_bytes().get(start..).unwrap_or_default().to_vec()
@@ -113,12 +113,12 @@ impl Observable {
 
             Self::Network(network) => {
                 let family = FamilyLayout::for_network(network);
-                let anchor = family.anchor_prefix_lengths().into_iter().find(|anchor| *anchor <= network.prefix_len());
-                family.anchor_key(network, anchor.unwrap_or(0))
+                let anchor = family.indexed_prefix_lengths().into_iter().find(|anchor| *anchor <= network.prefix_len());
+                family.build_supernet_key(network, anchor.unwrap_or(0))
             }
 
             Self::Domain(name) => {
-                let levels = [2, 3, usize::MAX].map(|count| last_labels(name, count));
+                let levels = [2, 3, usize::MAX].map(|count| encode_last_labels(name, count));
                 IndexKey::new(IndexKind::Domain, levels, &DOMAIN_WIDTHS)
             }
 
@@ -137,14 +137,14 @@ impl Observable {
 }
 
 /// Keys of the networks that may contain a network or an address.
-pub(super) fn supernet_keys(network: &IpNet) -> Vec<IndexKey> {
+pub(super) fn build_supernet_keys(network: &IpNet) -> Vec<IndexKey> {
     let family = FamilyLayout::for_network(network);
-    let anchors = family.anchor_prefix_lengths().into_iter().filter(|anchor| *anchor <= network.prefix_len());
-    anchors.map(|anchor| family.anchor_key(network, anchor)).collect()
+    let anchors = family.indexed_prefix_lengths().into_iter().filter(|anchor| *anchor <= network.prefix_len());
+    anchors.map(|anchor| family.build_supernet_key(network, anchor)).collect()
 }
 
-/// Key prefixes of the addresses and networks in a network, except those covered by [`supernet_keys`].
-pub(super) fn keys_inside_network(network: &IpNet) -> Vec<IndexKey> {
+/// Key prefixes of the addresses and networks in a network, except those covered by [`build_supernet_keys`].
+pub(super) fn build_subnet_key_prefixes(network: &IpNet) -> Vec<IndexKey> {
     let family = FamilyLayout::for_network(network);
     let length = network.prefix_len();
     let levels: &[u8] = match length {
@@ -164,7 +164,7 @@ pub(super) fn keys_inside_network(network: &IpNet) -> Vec<IndexKey> {
 /// The key prefix of a domain's subdomains.
 pub(super) fn subdomain_key_prefix(domain: &DomainName) -> IndexKey {
     let labels = domain.as_str().split('.').count().min(3);
-    IndexKey::new(IndexKind::Domain, (2..=labels).map(|count| last_labels(domain, count)), &DOMAIN_WIDTHS)
+    IndexKey::new(IndexKind::Domain, (2..=labels).map(|count| encode_last_labels(domain, count)), &DOMAIN_WIDTHS)
 }
 
 #[cfg(test)]

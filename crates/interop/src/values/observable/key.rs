@@ -30,7 +30,7 @@ impl Observable {
             Self::Vulnerability(id) => format!("cve:{id}"),
             Self::Text(text) => format!("text:{text}"),
         };
-        truncate_key(key)
+        shorten_long_key_with_digest(key)
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) fn network_key(network: &IpNet) -> String {
 }
 
 /// Key prefixes of the addresses and networks in a network: up to eight each if its length is not a multiple of four.
-pub(super) fn key_prefixes_in_network(network: &IpNet) -> impl Iterator<Item = String> {
+pub(super) fn list_key_prefixes_in_network(network: &IpNet) -> impl Iterator<Item = String> {
     let length = usize::from(network.prefix_len());
     let whole = length / DIGIT_BITS;
     let rest = length % DIGIT_BITS;
@@ -79,7 +79,7 @@ fn address_to_hex(address: IpAddr) -> String {
     }
 }
 
-fn truncate_key(key: String) -> String {
+fn shorten_long_key_with_digest(key: String) -> String {
     if key.len() <= KEY_BYTES_MAX {
         return key;
     }

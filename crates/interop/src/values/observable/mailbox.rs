@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use percent_encoding::percent_decode_str;
 
 use super::name::DomainName;
-use super::refang::strip_invisible;
+use super::refang::strip_invisible_and_trim;
 
 /// Longest local part (RFC 5321 4.5.3.1.1).
 const LOCAL_BYTES_MAX: usize = 64;
@@ -28,7 +28,7 @@ impl Mailbox {
         }
         // Strip invisible characters from the local part separately: a non-Latin domain must not keep joiners between Latin
         // letters.
-        let local = strip_invisible(&local.to_lowercase());
+        let local = strip_invisible_and_trim(&local.to_lowercase());
         let is_local = (1..=LOCAL_BYTES_MAX).contains(&local.len());
         if is_local { Some(Self { local, domain: DomainName::read(domain)? }) } else { None }
     }

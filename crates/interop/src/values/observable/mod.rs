@@ -94,7 +94,7 @@ impl Observable {
     ///
     /// The result round-trips through [`Display`].
     pub fn read(text: &str) -> Self {
-        let text = refang::strip_invisible(text);
+        let text = refang::strip_invisible_and_trim(text);
         let folded = text.to_lowercase();
         // Lower-casing can turn a non-ASCII letter into an ASCII one.
         parse_ignoring_surrounding_marks(&text)
@@ -123,7 +123,7 @@ impl Observable {
 
     /// A file name.
     pub fn file_name(text: &str) -> Self {
-        Self::FileName(refang::strip_invisible(text).to_lowercase())
+        Self::FileName(refang::strip_invisible_and_trim(text).to_lowercase())
     }
 
     /// The separately searchable parts: the host of a URL, the domain of a mailbox, or a file's base name.
@@ -211,11 +211,11 @@ fn parse_bare_observable(text: &str) -> Option<Observable> {
 
 /// Parses an address or network. Leading zeros are rejected, because some programs read them as octal.
 fn parse_address_or_network(text: &str) -> Option<Observable> {
-    address::parse_address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical_network))
+    address::parse_address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonicalise_network))
 }
 
 /// Clears a network's host bits. A single-address network becomes an address.
-fn canonical_network(written: IpNet) -> Observable {
+fn canonicalise_network(written: IpNet) -> Observable {
     let network = match (written.addr().to_canonical(), written.prefix_len().checked_sub(MAPPED_BITS)) {
         (IpAddr::V4(inner), Some(length)) if written.addr().is_ipv6() => {
             Ipv4Net::new(inner, length).map_or(written, IpNet::V4)

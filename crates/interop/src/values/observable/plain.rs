@@ -1,7 +1,7 @@
 //! Values of attributes in the form that firewalls and sensors read.
 
 use super::name::parse_host_and_port;
-use super::refang::{refang, strip_invisible, try_strip_surrounding_marks};
+use super::refang::{refang, strip_invisible_and_trim, try_strip_surrounding_marks};
 use super::unit::{parse_as_misp_type, split_composite};
 use super::{DomainName, Host, Observable, WebAddress};
 
@@ -10,25 +10,25 @@ use super::{DomainName, Host, Observable, WebAddress};
 pub fn plain_value(type_name: &str, value: &str) -> Option<String> {
     match split_composite(type_name, value) {
         Some([(first_type, first), (second_type, second)]) => {
-            Some(format!("{}|{}", normalise_part(first_type, first)?, normalise_part(second_type, second)?))
+            Some(format!("{}|{}", normalise_single_value(first_type, first)?, normalise_single_value(second_type, second)?))
         }
         None if type_name.ends_with("|port") => {
             let (host, port) = parse_host_and_port(&clean_and_refang(value))?;
             Some(format!("{host}|{port}"))
         }
-        None => normalise_part(type_name, value),
+        None => normalise_single_value(type_name, value),
     }
 }
 
 /// A text without invisible characters, padding and defanging.
 pub(crate) fn clean_and_refang(text: &str) -> String {
-    refang(&strip_invisible(text))
+    refang(&strip_invisible_and_trim(text))
 }
 
 /// Returns a single value of a MISP type in the canonical spelling that firewalls and sensors read, or `None` if it
 /// is empty or invalid. Analysts often "defang" values so that nobody clicks them, and that is undone: the domain
 /// `Evil[.]com` becomes `evil.com`. The caller splits composite values such as `domain|ip` first.
-fn normalise_part(type_name: &str, value: &str) -> Option<String> {
+fn normalise_single_value(type_name: &str, value: &str) -> Option<String> {
     let read = || parse_as_misp_type(type_name, value);
 
     let plain = match type_name {
@@ -43,11 +43,11 @@ fn normalise_part(type_name: &str, value: &str) -> Option<String> {
                 _ => return None,
             }
         }
-        "domain" | "hostname" => normalise_with(normalise_host, value)?,
+        "domain" | "hostname" => refang_and_normalise(normalise_host, value)?,
         "port" => value.trim().parse::<u16>().ok()?.to_string(),
 
         // These are kept even if they do not parse.
-        "url" | "link" => normalise_with(normalise_url, value).unwrap_or_else(|| clean_and_refang(value)),
+        "url" | "link" => refang_and_normalise(normalise_url, value).unwrap_or_else(|| clean_and_refang(value)),
         "email" | "email-src" | "email-dst" | "email-reply-to" | "whois-registrant-email" => match read() {
             Observable::Mailbox(mailbox) => mailbox.to_string(),
             _ => value.trim().to_owned(),
@@ -59,9 +59,9 @@ fn normalise_part(type_name: &str, value: &str) -> Option<String> {
 }
 
 /// Tries `normalise` on the refanged value, and then on the value without the marks around it.
-fn normalise_with(normalise: fn(&str) -> Option<String>, value: &str) -> Option<String> {
+fn refang_and_normalise(normalise: fn(&str) -> Option<String>, value: &str) -> Option<String> {
     normalise(&clean_and_refang(value))
-        .or_else(|| normalise(&refang(try_strip_surrounding_marks(&strip_invisible(value))?)))
+        .or_else(|| normalise(&refang(try_strip_surrounding_marks(&strip_invisible_and_trim(value))?)))
 }
 
 fn normalise_host(text: &str) -> Option<String> {

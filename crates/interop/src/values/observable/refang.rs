@@ -51,7 +51,7 @@ pub(super) fn refang(text: &str) -> String {
 
 /// Removes the spaces inside values such as `user [at] evil [.] example`, so that a text can be split into words.
 pub fn join_defanged(text: &str) -> Cow<'_, str> {
-    replace_all(text, |rest| {
+    replace_matched_symbols(text, |rest| {
         let (_, length) = match_bracketed_symbol(rest)?;
         let written = rest.get(..length)?;
         written.contains(' ').then(|| (written.trim(), length))
@@ -68,12 +68,12 @@ fn refang_partial_forms(text: &str) -> String {
     // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");
-    replace_all(text, |rest| if is_escaped || !rest.starts_with('\\') { match_partial_form(rest) } else { None })
+    replace_matched_symbols(text, |rest| if is_escaped || !rest.starts_with('\\') { match_partial_form(rest) } else { None })
         .into_owned()
 }
 
 /// `find` gives the replacement for the start of a text, and how many bytes it replaces.
-fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usize)>) -> Cow<'t, str> {
+fn replace_matched_symbols<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usize)>) -> Cow<'t, str> {
     let mut replaced = String::new();
     let mut done = 0;
     for (at, _) in text.match_indices(SYMBOL_STARTS) {
@@ -200,7 +200,7 @@ pub(super) fn refang_scheme(word: &str) -> Option<&'static str> {
 /// Removes invisible characters and surrounding white space. Control characters count as white space.
 ///
 /// Zero-width joiners are kept in non-ASCII text, where they can be significant (RFC 5892 A.1 and A.2).
-pub(super) fn strip_invisible(text: &str) -> String {
+pub(super) fn strip_invisible_and_trim(text: &str) -> String {
     if text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return text.to_owned();
     }
@@ -237,8 +237,8 @@ mod tests {
 
     #[test]
     fn non_ascii_white_space_does_not_preserve_a_joiner() {
-        assert_eq!(strip_invisible("ev\u{200d}il.example\u{a0}"), "evil.example");
-        assert_eq!(strip_invisible("\u{200d}\u{80}"), "");
+        assert_eq!(strip_invisible_and_trim("ev\u{200d}il.example\u{a0}"), "evil.example");
+        assert_eq!(strip_invisible_and_trim("\u{200d}\u{80}"), "");
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn what_nobody_sees_is_dropped() {
-        let check = |text: &str, seen: &str| assert_eq!(strip_invisible(text), seen, "{text:?}");
+        let check = |text: &str, seen: &str| assert_eq!(strip_invisible_and_trim(text), seen, "{text:?}");
         check(" \u{feff}evil\u{200b}.exam\u{ad}ple\n", "evil.example");
         check("198.51\u{200d}.100.7", "198.51.100.7");
         check("\u{202e}elpmaxe.live", "elpmaxe.live");

@@ -3,8 +3,8 @@
 use ipnet::IpNet;
 
 use super::index::{self, IndexKey};
-use super::key::{DOMAIN, key_prefixes_in_network, network_key};
-use super::unit::unusual_spelling_as_text;
+use super::key::{DOMAIN, list_key_prefixes_in_network, network_key};
+use super::unit::wrap_noncanonical_spelling_as_text;
 use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
 /// A search value with all its possible interpretations.
@@ -36,11 +36,11 @@ pub enum KeyRange {
 impl SearchValue {
     /// Parses a value as a user types or pastes it. `*.evil.example` matches all subdomains.
     pub fn read(text: &str) -> Self {
-        if let Some(domain) = parse_wildcard_domain(&refang::strip_invisible(text)) {
+        if let Some(domain) = parse_wildcard_domain(&refang::strip_invisible_and_trim(text)) {
             return Self { first: SearchTarget::Below(domain), others: Vec::new() };
         }
         let value = Observable::parse_possibly_composite(text);
-        let mut others = Vec::from_iter(unusual_spelling_as_text(text, &value));
+        let mut others = Vec::from_iter(wrap_noncanonical_spelling_as_text(text, &value));
         if let Observable::Network(network) = value {
             return Self { first: SearchTarget::Network(network), others };
         }
@@ -76,7 +76,7 @@ impl SearchValue {
                 std::iter::once(KeyRange::Exactly(observable.key())).chain(around).collect()
             }
             SearchTarget::Network(network) => {
-                key_prefixes_in_network(network).map(KeyRange::Prefix).chain(supernet_key_ranges(network)).collect()
+                list_key_prefixes_in_network(network).map(KeyRange::Prefix).chain(supernet_key_ranges(network)).collect()
             }
             SearchTarget::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reverse_labels()))],
         };
@@ -87,11 +87,11 @@ impl SearchValue {
     pub fn index_keys(&self) -> Vec<IndexKey> {
         let mut keys = match &self.first {
             SearchTarget::Exactly(observable @ Observable::Address(address)) => {
-                [vec![observable.index_key()], index::supernet_keys(&(*address).into())].concat()
+                [vec![observable.index_key()], index::build_supernet_keys(&(*address).into())].concat()
             }
             SearchTarget::Exactly(observable) => vec![observable.index_key()],
             SearchTarget::Network(network) => {
-                [index::keys_inside_network(network), index::supernet_keys(network)].concat()
+                [index::build_subnet_key_prefixes(network), index::build_supernet_keys(network)].concat()
             }
             SearchTarget::Below(domain) => vec![index::subdomain_key_prefix(domain)],
         };

@@ -77,13 +77,13 @@ pub fn spellings(type_name: &str, value: &str) -> Vec<String> {
 pub fn readings(text: &str) -> impl Iterator<Item = Observable> + use<> {
     let system = identifier::parse_bare_asn(text.trim()).map(Observable::AutonomousSystem);
     let value = Observable::parse_possibly_composite(text);
-    let written = unusual_spelling_as_text(text, &value);
+    let written = wrap_noncanonical_spelling_as_text(text, &value);
     [value, Observable::file_name(text)].into_iter().chain(system).chain(written)
 }
 
 /// `text` as a plain text observable, if it is an unusual spelling of `value`. Older releases indexed such spellings as text.
-pub(super) fn unusual_spelling_as_text(text: &str, value: &Observable) -> Option<Observable> {
-    let written = refang::strip_invisible(text).to_lowercase();
+pub(super) fn wrap_noncanonical_spelling_as_text(text: &str, value: &Observable) -> Option<Observable> {
+    let written = refang::strip_invisible_and_trim(text).to_lowercase();
     (!written.eq_ignore_ascii_case(&value.to_string())).then_some(Observable::Text(written))
 }
 

@@ -135,13 +135,13 @@ fn describe_outcome(object: &PublishedObject) -> &'static str {
 
 /// Formats the sections under an object's title.
 fn format_object_details(object: &PublishedObject) -> String {
-    let mut out = format_consequences(object);
+    let mut out = format_release_remarks(object);
     out.push_str(&affected::format_affected_objects(&object.affected));
     out.push_str(&format_warnings(object));
     out.push_str(&format_recipient_sections(object));
 
     out.push_str(&format_withholding_rules(object));
-    out.push_str(&format_pending_reviews(object));
+    out.push_str(&format_required_reviews_and_approvals(object));
 
     out.push_str(&quality::format_findings(&object.quality));
     if object.release.is_some() {
@@ -185,7 +185,7 @@ fn format_withholding_rules(object: &PublishedObject) -> String {
 
 /// Formats the notes under an object's title: queued deliveries, why nothing is released, what the operator
 /// overrode, and who has an earlier version. The lines are not wrapped, so that commands can be copied.
-fn format_consequences(object: &PublishedObject) -> String {
+fn format_release_remarks(object: &PublishedObject) -> String {
     let verb = if object.release.is_some() { "is" } else { "would be" };
     let mut lines =
         Vec::from_iter(queued::describe_recipients(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
@@ -231,7 +231,7 @@ fn describe_earlier_versions(object: &PublishedObject) -> Vec<String> {
 }
 
 /// Renders the units that await review, and the rules that require a second person.
-fn format_pending_reviews(object: &PublishedObject) -> String {
+fn format_required_reviews_and_approvals(object: &PublishedObject) -> String {
     let mut unclear = Table::new(4);
     let mut rules = Table::new(4);
     for open in &object.unclear {

@@ -8,11 +8,11 @@ use super::table::{Table, format_position_ranges};
 const GUARDED_SHOWN_MAX: usize = 50;
 
 pub(super) fn format_findings(quality: &QualityFindings) -> String {
-    format_listed_values(quality) + &format_benign_values(quality) + &format_missing_context(quality)
+    format_warning_list_matches(quality) + &format_benign_values(quality) + &format_missing_context(quality)
 }
 
 /// Formats the values that are on warning lists.
-fn format_listed_values(quality: &QualityFindings) -> String {
+fn format_warning_list_matches(quality: &QualityFindings) -> String {
     let mut on_lists = Table::new(4);
 
     for listed in &quality.listed {

@@ -93,7 +93,7 @@ impl AccountAdmin {
 
             // Rotate the key. The old keys stay valid for a grace period, unless `at_once` is set.
             AccountRequest::Key { account, days, at_once, read_only } => {
-                let (changed, key) = self.issue_key(&account, now, days, to_key_scope(read_only), at_once)?;
+                let (changed, key) = self.rotate_key(&account, now, days, to_key_scope(read_only), at_once)?;
                 ("given a new key", changed, Some(key))
             }
             AccountRequest::Grant { account, role: AccountRole::Alerts } => {
@@ -120,21 +120,21 @@ impl AccountAdmin {
     /// Sets or removes an account's e-mail address.
     fn set_email(&self, id: &str, email: Option<&str>) -> Result<Account> {
         let email = email.map(parse_email_address).transpose()?;
-        self.accounts.change(&parse_account_id(id)?, |account| account.email = email)
+        self.accounts.update_account(&parse_account_id(id)?, |account| account.email = email)
     }
 
     /// Disables an account. One that is already disabled keeps its earlier date.
     fn disable_account(&self, id: &str, now: UnixSeconds) -> Result<Account> {
-        self.accounts.change(&parse_account_id(id)?, |account| account.disabled = account.disabled.or(Some(now)))
+        self.accounts.update_account(&parse_account_id(id)?, |account| account.disabled = account.disabled.or(Some(now)))
     }
 
     /// Lets a disabled account be used again.
     fn enable_account(&self, id: &str) -> Result<Account> {
-        self.accounts.change(&parse_account_id(id)?, |account| account.disabled = None)
+        self.accounts.update_account(&parse_account_id(id)?, |account| account.disabled = None)
     }
 
     /// Gives an account a new key that lasts `days`. With `at_once`, its old keys end without an overlap.
-    fn issue_key(
+    fn rotate_key(
         &self,
         account: &str,
         now: UnixSeconds,
@@ -147,14 +147,14 @@ impl AccountAdmin {
         let expires = compute_expiry(now, days, key_days_max(officer))?;
         let (key, entry) = generate_key(now, expires, scope)?;
 
-        let changed = self.accounts.change(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
+        let changed = self.accounts.update_account(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
         Ok((changed, key))
     }
 
     fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account> {
         let id = parse_account_id(account)?;
-        check_alert_role(self.accounts.snapshot().get(&id).ok_or(AccountError::NotFound)?.kind)?;
-        self.accounts.change(&id, |account| account.alerts = Some(is_granted))
+        check_alert_role_allowed(self.accounts.snapshot().get(&id).ok_or(AccountError::NotFound)?.kind)?;
+        self.accounts.update_account(&id, |account| account.alerts = Some(is_granted))
     }
 
     pub(super) fn resolve_group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>> {
@@ -225,12 +225,12 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
 
     // Only the hub's own people and systems may have the alert role.
     if alerts {
-        check_alert_role(to_client_kind(kind))?;
+        check_alert_role_allowed(to_client_kind(kind))?;
     }
     Ok(())
 }
 
-fn check_alert_role(kind: ClientKind) -> Result<()> {
+fn check_alert_role_allowed(kind: ClientKind) -> Result<()> {
     let message = "only people and systems of the hub's own organisation can have the alert role";
     if kind.is_own() { Ok(()) } else { Err(AccountError::invalid(message)) }
 }

@@ -53,7 +53,7 @@ pub struct OrganisationAssets {
 
 impl AccountAdmin {
     /// The assets of the organisation of the account with this hexadecimal id.
-    pub fn organisation_assets(&self, account: &str) -> Result<OrganisationAssets, AccountError> {
+    pub fn describe_organisation_assets(&self, account: &str) -> Result<OrganisationAssets, AccountError> {
         describe_assets(&self.accounts.snapshot(), account)
     }
 

@@ -108,7 +108,7 @@ impl AccountAdmin {
         let (key, entry) = generate_key_with_lifetime(now, request.days, to_key_scope(request.read_only))?;
         let changed = self
             .accounts
-            .change(&colleague.id, |account| add_key_and_expire_old(account, entry, now, request.at_once))?;
+            .update_account(&colleague.id, |account| add_key_and_expire_old(account, entry, now, request.at_once))?;
 
         Ok(self.log_and_report_change(
             administrator,
@@ -123,7 +123,7 @@ impl AccountAdmin {
         let colleague = find_colleague(&self.accounts, administrator, id)?;
         let now = self.hub.now();
         let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
-        let changed = self.accounts.change(&colleague.id, disable)?;
+        let changed = self.accounts.update_account(&colleague.id, disable)?;
         Ok(self.log_and_report_change(administrator, &changed, "disabled", None))
     }
 

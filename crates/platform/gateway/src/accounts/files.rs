@@ -111,14 +111,14 @@ impl AccountFiles {
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
 
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
-        let Some(base) = self.base.take().filter(|_| is_few) else { return self.write_all(index) };
+        let Some(base) = self.base.take().filter(|_| is_few) else { return self.write_snapshot_and_clear_changes(index) };
 
         // Limit the combined size, so that the full snapshot that a removal requires always fits.
         let bytes = encode_changes(index, &changed, &base);
         if base.bytes + bytes.len() > FILE_BYTES_MAX {
             // Free both before the snapshot is encoded.
             drop((bytes, base));
-            return self.write_all(index);
+            return self.write_snapshot_and_clear_changes(index);
         }
 
         self.folder.write(CHANGES, &bytes)?;
@@ -127,7 +127,7 @@ impl AccountFiles {
         Ok(())
     }
 
-    fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<()> {
+    fn write_snapshot_and_clear_changes(&mut self, index: &Arc<AccountIndex>) -> Result<()> {
         let records =
             AccountFile::from_index(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
         let bytes = if records.assets.is_empty() { codec::encode(&records.accounts) } else { codec::encode(&records) };

@@ -87,7 +87,7 @@ impl AccountIndex {
     }
 
     /// The organisation names, account names and registered domains that must be kept out of block lists.
-    pub(crate) fn own_names(&self) -> Arc<[String]> {
+    pub(crate) fn names_exempt_from_blocking(&self) -> Arc<[String]> {
         self.own_names.clone()
     }
 
@@ -138,7 +138,7 @@ impl AccountIndex {
     /// Recomputes `own_names` after the last change. Keeps the old `Arc` if they are equal: a new one makes the hub rebuild its
     /// list of values that must never be blocked.
     pub(super) fn into_snapshot(mut self) -> Arc<Self> {
-        let names = super::own_names::collect_own_names(self.accounts.values().map(Arc::as_ref));
+        let names = super::own_names::collect_names_exempt_from_blocking(self.accounts.values().map(Arc::as_ref));
         if *names.as_slice() != *self.own_names {
             self.own_names = names.into();
         }

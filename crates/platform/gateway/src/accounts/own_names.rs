@@ -9,7 +9,7 @@ use super::Account;
 ///
 /// Operators chose these names. Other accounts are named by an administrator, who could exempt any domain that way. Registered
 /// networks are not exempted, because attacks also come from a provider's networks.
-pub(super) fn collect_own_names<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
+pub(super) fn collect_names_exempt_from_blocking<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
     let mut by_organisation: BTreeMap<[u8; 16], Vec<&Account>> = BTreeMap::new();
     for account in accounts {
         by_organisation.entry(account.organisation.uuid.0).or_default().push(account);
@@ -49,6 +49,6 @@ mod tests {
             account("firewall", "bank.example", 1),
             Account { disabled: Some(UnixSeconds(5)), ..account("soc@former.example", "Former", 1) },
         ];
-        assert_eq!(collect_own_names(accounts.iter()), ["bank.example", "soc@Grid.example"]);
+        assert_eq!(collect_names_exempt_from_blocking(accounts.iter()), ["bank.example", "soc@Grid.example"]);
     }
 }

@@ -38,7 +38,7 @@ impl Accounts {
         let accounts = Self::open(files.accounts.clone())?;
         let mut revocations = files.read_merged_lists()?;
 
-        let revived = accounts.find_accounts_violating_revocations(&mut revocations);
+        let revived = accounts.update_revocations_and_find_violations(&mut revocations);
         if let Err(error) = files.write(&revocations) {
             tracing::warn!(%error, "cannot update the list of revoked accounts");
         }
@@ -52,7 +52,7 @@ impl Accounts {
     }
 
     /// Finds the accounts that differ from what `revocations` allows, each with its allowed state (`None` if removed).
-    fn find_accounts_violating_revocations(
+    fn update_revocations_and_find_violations(
         &self,
         revocations: &mut AccountRevocationList,
     ) -> Vec<(AccountId, Option<Account>)> {
@@ -98,15 +98,15 @@ impl Accounts {
     }
 
     pub(crate) fn add(&self, account: Account) -> Result<Account> {
-        self.run_transaction(|edit| put_account(edit, account))
+        self.run_transaction(|edit| upsert_and_return_account(edit, account))
     }
 
     /// Changes an account. Changes to `assets` are ignored, because assets belong to the organisation.
-    pub fn change(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account> {
+    pub fn update_account(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account> {
         self.run_transaction(|edit| {
             let mut account = Account::clone(edit.index().get(id).ok_or(AccountError::NotFound)?);
             change(&mut account);
-            put_account(edit, account)
+            upsert_and_return_account(edit, account)
         })
     }
 
@@ -146,7 +146,7 @@ impl Accounts {
     }
 }
 
-fn put_account(edit: &mut AccountTransaction, account: Account) -> Result<Account> {
+fn upsert_and_return_account(edit: &mut AccountTransaction, account: Account) -> Result<Account> {
     let id = account.id;
     edit.validate_and_upsert(account)?;
     edit.index().get(&id).map(|stored| Account::clone(stored)).ok_or(AccountError::NotFound)

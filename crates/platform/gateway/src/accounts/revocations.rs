@@ -195,10 +195,10 @@ mod tests {
         let accounts = open(root, "fence");
         let all = ["disabled", "removed", "rotated", "untouched"].map(|name| add(&accounts, name));
         copy(&national, &older);
-        accounts.change(&all[0].id, |account| account.disabled = Some(NOW)).unwrap();
+        accounts.update_account(&all[0].id, |account| account.disabled = Some(NOW)).unwrap();
         accounts.remove(&all[1].id).unwrap();
         let key = generate_key_with_lifetime(NOW, 90, KeyScope::Full).unwrap().1;
-        accounts.change(&all[2].id, |account| add_key_and_expire_old(account, key, NOW, true)).unwrap();
+        accounts.update_account(&all[2].id, |account| add_key_and_expire_old(account, key, NOW, true)).unwrap();
         copy(&national, &newer);
         let working_after_restore = |machine| {
             copy(&older, &national);
@@ -221,7 +221,7 @@ mod tests {
         let local = StateDirectory::from(&root.path().join("fence"));
         data_dir::create_private_directory(local.directory()).unwrap();
         local.write(COPY, b"damaged").unwrap();
-        open(root.path(), "fence").change(&id, |account| account.disabled = Some(NOW)).unwrap();
+        open(root.path(), "fence").update_account(&id, |account| account.disabled = Some(NOW)).unwrap();
         assert_eq!(AccountRevocationList::read(&local, COPY).unwrap().0[&id].disabled, Some(NOW));
     }
 
@@ -230,8 +230,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let first = open(root.path(), "first");
         let id = add(&first, "sensor").id;
-        first.change(&id, |account| account.disabled = Some(NOW)).unwrap();
-        open(root.path(), "second").change(&id, |account| account.disabled = None).unwrap();
+        first.update_account(&id, |account| account.disabled = Some(NOW)).unwrap();
+        open(root.path(), "second").update_account(&id, |account| account.disabled = None).unwrap();
         assert!(open(root.path(), "first").snapshot().get(&id).unwrap().is_enabled());
     }
 }

@@ -106,9 +106,9 @@ impl Authenticator {
     }
 
     /// Identifies the caller, applies the rate limits, and checks that the caller may use the route.
-    async fn authorise_request(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
+    async fn authenticate_and_authorise(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
         let identified = match &info.credential {
-            Some(credential) => self.identify(credential).await,
+            Some(credential) => self.resolve_credential(credential).await,
             None => Ok(None),
         };
         let Ok(Some(identity)) = identified else {
@@ -169,7 +169,7 @@ impl Authenticator {
     }
 
     /// Finds the account and key scope for a credential; `None` for an unknown key or certificate.
-    async fn identify(&self, credential: &Credential) -> Result<Option<Identity>, TokenError> {
+    async fn resolve_credential(&self, credential: &Credential) -> Result<Option<Identity>, TokenError> {
         let full = |account: &Arc<Account>| Identity::new(account, KeyScope::Full);
         Ok(match credential {
             Credential::Key(key) => self
@@ -178,7 +178,7 @@ impl Authenticator {
                 .find_by_key(key, self.hub.now())
                 .map(|(account, scope)| Identity::new(account, scope)),
             Credential::Token(token) => {
-                let token = self.tokens.as_ref().ok_or(TokenError::NotConfigured)?.verify(token).await?;
+                let token = self.tokens.as_ref().ok_or(TokenError::NotConfigured)?.verify_access_token(token).await?;
                 let identity =
                     full(self.accounts.snapshot().find_by_subject(&token.subject).ok_or(TokenError::NoAccount)?);
                 Some(Identity { is_assistant: identity.is_assistant || token.is_for_assistant, ..identity })
@@ -245,17 +245,17 @@ fn parse_basic_key(token: &str) -> Option<KeyDigest> {
 }
 
 /// Middleware that passes a request on with its [`Caller`] and [`KeyScope`] or rejects it, and logs it.
-pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, request: Request, next: Next) -> Response {
+pub(crate) async fn authenticate_serve_and_log(State(auth): State<Arc<Authenticator>>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let info = RequestInfo::from_request(&request);
     let path = request.uri().path().to_owned();
 
-    let (account, mut response) = match auth.authorise_request(&info).await {
+    let (account, mut response) = match auth.authenticate_and_authorise(&info).await {
         Ok((account, scope)) => {
             (account.id.to_string(), run_as_account(&auth, account, scope, &path, request, next).await)
         }
         Err(error) => {
-            let error = add_challenge(error, &request, &path);
+            let error = add_challenge_and_base_url(error, &request, &path);
             ("-".to_owned(), with_connection_close(auth.errors.render(&error, &path)).await)
         }
     };
@@ -280,12 +280,12 @@ async fn run_as_account(
     request.extensions_mut().insert(scope);
 
     // A response is replaced by an error if too many large ones are still unread.
-    let response = auth.responses.limit_response(next.run(request).await, caller).await;
+    let response = auth.responses.apply_memory_and_time_limits(next.run(request).await, caller).await;
     response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), path))
 }
 
 /// Completes a rejection with what the client needs to authenticate.
-fn add_challenge(error: HttpError, request: &Request, path: &str) -> HttpError {
+fn add_challenge_and_base_url(error: HttpError, request: &Request, path: &str) -> HttpError {
     // Some firewalls send their password only after a Basic challenge.
     let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), path);
     let error = if is_challenged { HttpError::basic_challenge() } else { error };
@@ -369,7 +369,7 @@ mod tests {
         assert_eq!(found("authorization", key.expose_plaintext(), 100), None);
         assert_eq!(found("authorization", ApiKey::generate().unwrap().expose_plaintext(), 99), None);
 
-        accounts.change(&analyst.id, |account| account.disabled = Some(UnixSeconds(50))).unwrap();
+        accounts.update_account(&analyst.id, |account| account.disabled = Some(UnixSeconds(50))).unwrap();
         assert_eq!(found("authorization", key.expose_plaintext(), 99), None);
         let reopened = Accounts::open(folder.path()).unwrap();
         assert!(reopened.snapshot().all().all(|account| account.id == analyst.id && !account.is_enabled()));

@@ -66,7 +66,7 @@ impl ConnectorHandle {
     }
 
     /// Why the last step or command failed.
-    pub fn failure(&self) -> Option<Problem> {
+    pub fn last_failure(&self) -> Option<Problem> {
         self.0.state.lock().status.error.clone()
     }
 
@@ -103,8 +103,8 @@ impl ConnectorHandle {
 
         let mut state = self.0.state.lock();
         match &outcome {
-            Ok(_) => state.timer.on_command_succeeded(Instant::now()),
-            Err(failure) => state.timer.on_command_failed(failure.retry_after, Instant::now()),
+            Ok(_) => state.timer.clear_backoff(Instant::now()),
+            Err(failure) => state.timer.schedule_early_retry(failure.retry_after, Instant::now()),
         }
         state.record_outcome(outcome.as_ref().err(), (self.0.clock)().0);
         self.0.rescheduled.notify_one();
@@ -132,8 +132,8 @@ impl ConnectorHandle {
     pub(super) fn record_step(&self, trigger: StepTrigger, outcome: Result<StepProgress, ConnectorFailure>) {
         let mut state = self.0.state.lock();
         match &outcome {
-            Ok(progress) => state.timer.on_step_ended(trigger, *progress, Instant::now()),
-            Err(failure) => state.timer.on_step_failed(trigger, failure.retry_after, Instant::now()),
+            Ok(progress) => state.timer.reschedule_after_step(trigger, *progress, Instant::now()),
+            Err(failure) => state.timer.schedule_retry_with_backoff(trigger, failure.retry_after, Instant::now()),
         }
         if !matches!(outcome, Ok(StepProgress::Postponed(_))) {
             state.record_outcome(outcome.as_ref().err(), (self.0.clock)().0);

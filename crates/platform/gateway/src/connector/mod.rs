@@ -2,7 +2,7 @@
 //!
 //! A [`Connector`] implements one step. The runner schedules the steps and tracks their health for status, console and metrics. A
 //! gateway creates a [`ConnectorHandle`] for each connector, reports [`ConnectorHandle::status`] in
-//! [`HubFeature::targets`](crate::HubFeature::targets), and calls [`run_connectors_until_stopped`].
+//! [`HubFeature::connector_statuses`](crate::HubFeature::connector_statuses), and calls [`run_connectors_until_stopped`].
 
 mod account;
 mod failure;
@@ -32,7 +32,7 @@ pub trait Connector: Send + 'static {
     /// Does one bounded piece of work, and stores its position after the work is durable. The future may be dropped at any `await`.
     ///
     /// An error in a single item is not a [`ConnectorFailure`]: continue with the others, and report it with [`ConnectorHandle::set_item_problem`].
-    fn step(&mut self, trigger: StepTrigger) -> impl Future<Output = Result<StepProgress, ConnectorFailure>> + Send;
+    fn run_sync_step(&mut self, trigger: StepTrigger) -> impl Future<Output = Result<StepProgress, ConnectorFailure>> + Send;
 
     /// Called every second during a back-off, for a connector whose backlog grows meanwhile. It must not contact the peer.
     fn refresh_backlog(&mut self) {}
@@ -59,7 +59,7 @@ async fn run_steps<C: Connector>(handle: ConnectorHandle, mut connector: C) {
         let step_guard = handle.lock_step().await;
         if let Some(trigger) = handle.take_trigger() {
             // A panic on one peer's data must neither stop the hub nor end this connector unnoticed.
-            let outcome = AssertUnwindSafe(connector.step(trigger)).catch_unwind().await;
+            let outcome = AssertUnwindSafe(connector.run_sync_step(trigger)).catch_unwind().await;
             handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(ConnectorFailure::panic_error())));
             drop(step_guard);
             // Yield, so that the task can be aborted even if its steps never await.
@@ -68,7 +68,7 @@ async fn run_steps<C: Connector>(handle: ConnectorHandle, mut connector: C) {
         }
         drop(step_guard);
 
-        if handle.failure().is_some() {
+        if handle.last_failure().is_some() {
             connector.refresh_backlog();
             let _ = tokio::time::timeout(BACKLOG_INTERVAL, handle.wait_for_next_step()).await;
         } else {

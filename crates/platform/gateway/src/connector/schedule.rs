@@ -92,7 +92,7 @@ impl ConnectorTimer {
         Some(if now < self.due { StepTrigger::Wake } else { StepTrigger::Schedule })
     }
 
-    pub(super) fn on_step_ended(&mut self, trigger: StepTrigger, progress: StepProgress, now: Instant) {
+    pub(super) fn reschedule_after_step(&mut self, trigger: StepTrigger, progress: StepProgress, now: Instant) {
         match (progress, trigger) {
             (StepProgress::More, StepTrigger::Schedule) => self.due = now,
             (StepProgress::More, StepTrigger::Wake) => self.is_woken = true,
@@ -106,7 +106,7 @@ impl ConnectorTimer {
         }
     }
 
-    pub(super) fn on_step_failed(&mut self, trigger: StepTrigger, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn schedule_retry_with_backoff(&mut self, trigger: StepTrigger, retry_after: Option<Duration>, now: Instant) {
         let retry_max = self.schedule.retry_max;
         let pauses = ExponentialBuilder::default().with_min_delay(RETRY_MIN).with_max_delay(retry_max);
         let backoff = self.backoff.get_or_insert_with(|| pauses.without_max_times().build());
@@ -116,13 +116,13 @@ impl ConnectorTimer {
     }
 
     /// The peer is responding again, so clear the back-off and any `Retry-After`.
-    pub(super) fn on_command_succeeded(&mut self, now: Instant) {
+    pub(super) fn clear_backoff(&mut self, now: Instant) {
         self.backoff = None;
         self.not_before = now;
     }
 
     /// Schedules an early retry, so that the status does not show the failure for a whole interval.
-    pub(super) fn on_command_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn schedule_early_retry(&mut self, retry_after: Option<Duration>, now: Instant) {
         self.due = self.due.min(now + self.schedule.retry_max);
         self.delay_next_step(retry_after, now);
     }

@@ -24,7 +24,7 @@ fn pauses(timer: &mut ConnectorTimer, now: &mut Instant, count: usize) -> Vec<u6
     let mut pauses = Vec::new();
     for _ in 0..count {
         assert_eq!(timer.take_trigger(*now), Some(StepTrigger::Schedule));
-        timer.on_step_failed(StepTrigger::Schedule, None, *now);
+        timer.schedule_retry_with_backoff(StepTrigger::Schedule, None, *now);
         pauses.push((timer.next_step_time() - *now).as_secs());
         *now = timer.next_step_time();
     }
@@ -36,7 +36,7 @@ fn the_pause_doubles_up_to_its_limit_and_a_success_resets_it() {
     let mut now = Instant::now();
     let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(3_600), now);
     assert_eq!(pauses(&mut timer, &mut now, 8), [1, 2, 4, 8, 16, 32, 60, 60]);
-    timer.on_step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
+    timer.reschedule_after_step(StepTrigger::Schedule, StepProgress::Idle, now);
     assert_eq!(timer.take_trigger(now + seconds(3_599)), None);
     now += seconds(3_600);
     assert_eq!(pauses(&mut timer, &mut now, 2), [1, 2]);
@@ -52,13 +52,13 @@ fn a_wake_up_ends_a_back_off_but_not_retry_after() {
     let mut now = Instant::now();
     let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(3_600), now);
     pauses(&mut timer, &mut now, 6);
-    timer.on_step_failed(StepTrigger::Schedule, None, now);
+    timer.schedule_retry_with_backoff(StepTrigger::Schedule, None, now);
     timer.wake();
     assert_eq!((timer.take_trigger(now), timer.take_trigger(now + seconds(1))), (None, Some(StepTrigger::Wake)));
-    timer.on_step_failed(StepTrigger::Wake, Some(seconds(7_200)), now);
+    timer.schedule_retry_with_backoff(StepTrigger::Wake, Some(seconds(7_200)), now);
     timer.wake();
     assert_eq!(timer.next_step_time(), now + seconds(7_200));
-    timer.on_command_succeeded(now);
+    timer.clear_backoff(now);
     assert_eq!(timer.take_trigger(now), Some(StepTrigger::Wake));
 }
 
@@ -66,14 +66,14 @@ fn a_wake_up_ends_a_back_off_but_not_retry_after() {
 fn wake_ups_do_not_postpone_the_schedule() {
     let now = Instant::now();
     let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(60), now);
-    timer.on_step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
+    timer.reschedule_after_step(StepTrigger::Schedule, StepProgress::Idle, now);
     timer.wake();
     let later = now + seconds(59);
     assert_eq!(timer.take_trigger(later), Some(StepTrigger::Wake));
-    timer.on_step_ended(StepTrigger::Wake, StepProgress::More, later);
+    timer.reschedule_after_step(StepTrigger::Wake, StepProgress::More, later);
     assert_eq!(timer.take_trigger(later), Some(StepTrigger::Wake));
-    timer.on_step_ended(StepTrigger::Wake, StepProgress::Postponed(Duration::MAX), later);
-    timer.on_step_ended(StepTrigger::Wake, StepProgress::Idle, later);
+    timer.reschedule_after_step(StepTrigger::Wake, StepProgress::Postponed(Duration::MAX), later);
+    timer.reschedule_after_step(StepTrigger::Wake, StepProgress::Idle, later);
     assert_eq!((timer.take_trigger(later), timer.take_trigger(now + seconds(60))), (None, Some(StepTrigger::Schedule)));
 }
 
@@ -81,9 +81,9 @@ fn wake_ups_do_not_postpone_the_schedule() {
 fn failing_wake_ups_do_not_postpone_the_schedule() {
     let now = Instant::now();
     let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(3_600), now);
-    timer.on_step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
-    timer.on_step_failed(StepTrigger::Wake, None, now);
-    timer.on_step_failed(StepTrigger::Wake, None, now);
+    timer.reschedule_after_step(StepTrigger::Schedule, StepProgress::Idle, now);
+    timer.schedule_retry_with_backoff(StepTrigger::Wake, None, now);
+    timer.schedule_retry_with_backoff(StepTrigger::Wake, None, now);
     timer.wake();
     assert_eq!(timer.take_trigger(now + seconds(1)), Some(StepTrigger::Schedule));
 }
@@ -163,5 +163,5 @@ async fn commands_count_in_the_health_and_a_problem_outlasts_a_success() {
     assert!(handle.run_operator_command(async { Err::<(), _>(Problem::new("refused").into()) }).await.is_err());
     assert_eq!(handle.status().error, Some(Problem::new("refused")));
     assert_eq!(handle.run_operator_command(async { Ok(7) }).await, Ok(7));
-    assert_eq!((handle.status().error, handle.failure()), (Some(Problem::new("one item is rejected")), None));
+    assert_eq!((handle.status().error, handle.last_failure()), (Some(Problem::new("one item is rejected")), None));
 }

@@ -12,5 +12,5 @@ mod tests;
 mod writer;
 
 pub use announcement::announce_and_accept_forwarding;
-pub use routing::{ReadOnlyDatabaseView, forward_all, forward_writes};
+pub use routing::{ReadOnlyDatabaseView, build_forwarding_router, add_write_forwarding_layer};
 pub use writer::WriterClient;

@@ -33,7 +33,7 @@ pub trait ReadOnlyDatabaseView: Send + Sync {
     fn is_current(&self) -> bool;
 
     /// How many writes this read-only view has rejected.
-    fn refused_writes(&self) -> u64;
+    fn refused_write_count(&self) -> u64;
 
     /// Blocks until the view includes the writer's latest commits, or a short timeout expires.
     fn catch_up(&self);
@@ -47,7 +47,7 @@ struct ForwardingState {
 }
 
 /// Wraps the [`router`](crate::build_api_router) of a gateway process, so that every request that writes goes to the writer.
-pub fn forward_writes(
+pub fn add_write_forwarding_layer(
     routes: Router,
     scopes: RouteScopes,
     gateways: &[Arc<dyn HubFeature>],
@@ -59,7 +59,7 @@ pub fn forward_writes(
 }
 
 /// Passes every request to the writer.
-pub fn forward_all(writer: WriterClient) -> Router {
+pub fn build_forwarding_router(writer: WriterClient) -> Router {
     async fn forward(State(writer): State<Arc<WriterClient>>, request: Request) -> Response {
         let path = request.uri().path().to_owned();
         render_result(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
@@ -70,18 +70,18 @@ pub fn forward_all(writer: WriterClient) -> Router {
 async fn route_request(State(routing): State<Arc<ForwardingState>>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
-        _ if path.starts_with(ATTACHMENTS) => routing.forward_write(request).await,
+        _ if path.starts_with(ATTACHMENTS) => routing.forward_write_and_catch_up(request).await,
         None | Some(LIVE) => Ok(next.run(request).await),
         Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
             routing.serve_read_or_forward(request, next).await
         }
-        Some(_) => routing.forward_write(request).await,
+        Some(_) => routing.forward_write_and_catch_up(request).await,
     };
     render_result(response, &routing.errors, &path).await
 }
 
 impl ForwardingState {
-    async fn forward_write(&self, request: Request) -> Result<Response, HttpError> {
+    async fn forward_write_and_catch_up(&self, request: Request) -> Result<Response, HttpError> {
         let response = self.writer.send(request).await?;
         if response.status().is_success() {
             // The client's next read must see its write.
@@ -107,13 +107,13 @@ impl ForwardingState {
 
         // Try locally first. The view counts the writes that it refuses, which shows whether the handler tried one.
         self.ensure_view_is_current()?;
-        let refused_before = self.view.refused_writes();
+        let refused_before = self.view.refused_write_count();
         let local = next.run(copy_request()).await;
 
         // The local response is final if no write was refused, and it is not a stream, which may still write later.
         // The count includes concurrent requests, so we may forward unnecessarily, which only costs time.
         let is_streaming = local.extensions().get::<StreamingBodyMarker>().is_some();
-        if !is_streaming && self.view.refused_writes() == refused_before {
+        if !is_streaming && self.view.refused_write_count() == refused_before {
             return Ok(local);
         }
 

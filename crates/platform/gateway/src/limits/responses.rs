@@ -47,12 +47,12 @@ impl ResponseLimit {
     }
 
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
-    pub(crate) async fn limit_response(&self, response: Response, caller: Caller) -> Option<Response> {
+    pub(crate) async fn apply_memory_and_time_limits(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
         if let Some(bytes) = streaming_memory_bytes(&parts.extensions)
             && !content.is_end_stream()
         {
-            return Some(Response::from_parts(parts, self.limit_stream(content, bytes, caller)?));
+            return Some(Response::from_parts(parts, self.spawn_limited_stream_sender(content, bytes, caller)?));
         }
 
         // The body is complete in memory. A small one needs no limit.
@@ -62,11 +62,11 @@ impl ResponseLimit {
         }
 
         parts.headers.insert(CONTENT_LENGTH, content.len().into());
-        Some(Response::from_parts(parts, self.limit_buffer(content, caller)?))
+        Some(Response::from_parts(parts, self.spawn_limited_buffer_sender(content, caller)?))
     }
 
     /// Reserves `bytes` of memory for a streamed body, and sends it under the time limits.
-    fn limit_stream(&self, content: Body, bytes: usize, caller: Caller) -> Option<Body> {
+    fn spawn_limited_stream_sender(&self, content: Body, bytes: usize, caller: Caller) -> Option<Body> {
         let Self { throughput, pause_max, .. } = *self;
         let permits = (self.try_reserve_bytes(bytes, &caller)?, caller);
 
@@ -79,8 +79,8 @@ impl ResponseLimit {
         Some(body_from_chunks(receiver, ()))
     }
 
-    /// Like [`Self::limit_stream`], for a body that is complete in memory.
-    fn limit_buffer(&self, content: Bytes, caller: Caller) -> Option<Body> {
+    /// Like [`Self::spawn_limited_stream_sender`], for a body that is complete in memory.
+    fn spawn_limited_buffer_sender(&self, content: Bytes, caller: Caller) -> Option<Body> {
         let Self { throughput, pause_max, .. } = *self;
         let length = content.len();
         let permits = (self.try_reserve_bytes(length, &caller)?, caller);
@@ -164,7 +164,7 @@ mod tests {
 
     async fn long_response(limit: &ResponseLimit, permits: &KeyedSemaphore<u8>) -> Option<Response> {
         let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
-        limit.limit_response(Response::new(vec![b'x'; LENGTH].into()), caller).await
+        limit.apply_memory_and_time_limits(Response::new(vec![b'x'; LENGTH].into()), caller).await
     }
 
     #[tokio::test]
@@ -243,7 +243,7 @@ mod tests {
         for is_whole in [true, false] {
             let (writer, response) = streaming();
             let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
-            let response = limit.limit_response(response, caller).await.unwrap();
+            let response = limit.apply_memory_and_time_limits(response, caller).await.unwrap();
             let write = async move {
                 for _ in 0..9 {
                     writer.send(Some(Bytes::from_static(b"abc"))).await.unwrap();
@@ -266,7 +266,7 @@ mod tests {
         for hangs_up in [false, true] {
             let (writer, response) = streaming();
             let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
-            let mut unread = limit.limit_response(response, caller).await;
+            let mut unread = limit.apply_memory_and_time_limits(response, caller).await;
             assert!(unread.is_some());
             if hangs_up {
                 unread = None;

@@ -27,7 +27,7 @@ pub(super) struct ServerTlsIdentity {
 
 impl ServerTlsIdentity {
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, ListenerError> {
-        Self::parse((certificate, &read(certificate)?), (key, &read(key)?))
+        Self::parse((certificate, &read_file(certificate)?), (key, &read_file(key)?))
     }
 
     /// Loads the server's self-signed TLS certificate and its key from `folder`, and generates them on first use.
@@ -42,7 +42,7 @@ impl ServerTlsIdentity {
         let client_copy = self_signed_path(folder.directory());
 
         // The certificate is written last: if it exists, so does the key.
-        let key = match (folder.has_file(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
+        let key = match (folder.has_file(CERTIFICATE)?, folder.read_and_migrate_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
 
             // On disk, a certificate without its key therefore means that a file was lost.
@@ -53,7 +53,7 @@ impl ServerTlsIdentity {
             // Either this is the first start, or the key was in PostgreSQL and is lost for good along with the keys
             // that encrypted it. Generate a new pair.
             _ => {
-                let key = store_new_certificate(folder, domain, now)?;
+                let key = generate_and_store_certificate(folder, domain, now)?;
                 tracing::info!(path = %client_copy.display(), "generated a self-signed HTTPS certificate");
                 key
             }
@@ -77,7 +77,7 @@ impl ServerTlsIdentity {
 }
 
 /// Generates and stores a self-signed certificate and its key. Returns the key in PEM.
-fn store_new_certificate(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Vec<u8>, ListenerError> {
+fn generate_and_store_certificate(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Vec<u8>, ListenerError> {
     let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
     let key = key_pair.serialize_pem().into_bytes();
 
@@ -107,7 +107,7 @@ pub fn self_signed_path(directory: &Path) -> PathBuf {
 
 /// All certificates of a PEM file; at least one.
 pub fn read_pem_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
-    parse_certificates(path, &read(path)?)
+    parse_certificates(path, &read_file(path)?)
 }
 
 fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
@@ -127,7 +127,7 @@ fn generate_self_signed(domain: &str, now: UnixSeconds) -> Result<(String, KeyPa
     Ok((parameters.self_signed(&key)?.pem(), key))
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, ListenerError> {
+fn read_file(path: &Path) -> Result<Vec<u8>, ListenerError> {
     fs::read(path).map_err(|source| ListenerError::File { path: path.to_owned(), source })
 }
 

@@ -136,7 +136,7 @@ impl Listener {
         // Behind a reverse proxy, take the client's address from the proxy's header. This layer is outermost and runs
         // first, so that an address forwarded by another process of this hub takes precedence.
         if let Some(proxy) = self.reverse_proxy {
-            routes = proxy.wrap(routes);
+            routes = proxy.add_middleware(routes);
         }
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
 

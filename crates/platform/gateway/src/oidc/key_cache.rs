@@ -57,7 +57,7 @@ impl KeyCache {
     }
 
     /// Fetches the keys if they are old or lack `key_id`.
-    pub(super) async fn refresh(self: &Arc<Self>, key_id: Option<&str>) {
+    pub(super) async fn refresh_if_needed(self: &Arc<Self>, key_id: Option<&str>) {
         // Wait for a fetch that is already running only if no keys are cached.
         let mut refresh = match self.refresh.clone().try_lock_owned() {
             Ok(refresh) => refresh,
@@ -113,7 +113,7 @@ impl KeyCache {
         match &self.source {
             JwksSource::File(path) => read_key_set_file(path),
             JwksSource::Server { remote, path, query } => {
-                let request = remote.request_with_query(Method::GET, path, query.as_deref());
+                let request = remote.build_request_with_query(Method::GET, path, query.as_deref());
                 let response = timeout(FETCH_TIMEOUT, remote.send(request, KEYS_BYTES_MAX)).await;
                 let response = response.map_err(|_| OutboundError::Timeout)??;
                 if !response.status.is_success() {

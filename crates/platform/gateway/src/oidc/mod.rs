@@ -57,13 +57,13 @@ impl TokenVerifier {
         Ok(Self { settings: settings.clone(), key_cache: Arc::new(KeyCache::open(source)?) })
     }
 
-    pub(crate) async fn verify(&self, token: &str) -> Result<AccessToken, TokenError> {
+    pub(crate) async fn verify_access_token(&self, token: &str) -> Result<AccessToken, TokenError> {
         let issuer = self.settings.access_token_issuer.as_ref().unwrap_or(&self.settings.issuer);
         let claims = self.verify_and_decode_claims(token, issuer).await?;
         // Providers add default audiences, so a token that names both is still an assistant's.
         let is_for_assistant =
             self.settings.assistant_audience.as_deref().is_some_and(|name| has_audience(&claims, name));
-        Ok(AccessToken { subject: self.extract_subject(&claims)?, is_for_assistant })
+        Ok(AccessToken { subject: self.extract_subject_unless_unverified(&claims)?, is_for_assistant })
     }
 
     /// Validates an ID token against the sign-in's nonce, and returns its subject. The error is meant for the operator's log.
@@ -82,7 +82,7 @@ impl TokenVerifier {
             return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
 
-        match self.extract_subject(&claims) {
+        match self.extract_subject_unless_unverified(&claims) {
             Err(TokenError::NoSubject) => {
                 let subject = user_info.await.and_then(|user_info| self.extract_user_info_subject(claims, user_info));
                 subject.map_err(|reason| {
@@ -114,10 +114,10 @@ impl TokenVerifier {
         claims.remove(&self.settings.claim);
         add_missing_claims(&mut claims, &user_info);
         add_missing_claims(&mut user_info, &claims);
-        self.extract_subject(&claims).and(self.extract_subject(&user_info)).map_err(|error| error.to_string())
+        self.extract_subject_unless_unverified(&claims).and(self.extract_subject_unless_unverified(&user_info)).map_err(|error| error.to_string())
     }
 
-    fn extract_subject(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
+    fn extract_subject_unless_unverified(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
         let claim = self.settings.claim.as_str();
         let subject = claims.get(claim).and_then(Value::as_str).ok_or(TokenError::NoSubject)?;
 
@@ -140,7 +140,7 @@ impl TokenVerifier {
         }
 
         let header = decode_header(token).map_err(|_| TokenError::Malformed)?;
-        self.key_cache.refresh(header.kid.as_deref()).await;
+        self.key_cache.refresh_if_needed(header.kid.as_deref()).await;
         let keys = self.key_cache.keys();
         let missing = if keys.is_empty() { TokenError::NoKeys } else { TokenError::UnknownKey };
         let key = keys.find(header.kid.as_deref()).ok_or(missing)?;

@@ -18,7 +18,7 @@ use crate::outbound::fixture::TestServer;
 
 impl TokenVerifier {
     async fn subject(&self, token: &str) -> Result<String, TokenError> {
-        self.verify(token).await.map(|token| token.subject)
+        self.verify_access_token(token).await.map(|token| token.subject)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Requests and connections to servers outside the consortium. All of them go through this module.
 //!
 //! URLs and DNS responses are untrusted, so an [`OutboundClient`] guards against server-side request forgery: it is bound to one server,
-//! uses HTTPS (but see [`OutboundClient::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirects.
+//! uses HTTPS (but see [`OutboundClient::new_allowing_plain_http`]), checks the [`AllowList`] when it connects, and follows no redirects.
 //! Credentials for one host therefore cannot reach another.
 
 mod allow_list;
@@ -106,7 +106,7 @@ impl OutboundClient {
 
     /// As [`OutboundClient::new`], but the URL may be plain HTTP. Only for requests that hold no secret and whose responses the caller verifies by
     /// their signature: most time-stamp authorities offer nothing else.
-    pub fn for_signed_responses(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
+    pub fn new_allowing_plain_http(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
         Self::with_schemes(address, egress, &["https", "http"])
     }
 
@@ -143,17 +143,17 @@ impl OutboundClient {
     }
 
     /// Builds a GET request for the server's URL itself.
-    pub fn get(&self) -> RequestBuilder {
+    pub fn build_get_request(&self) -> RequestBuilder {
         self.http.get(self.base.clone())
     }
 
     /// Builds a request for a path below the server's URL. The path cannot change the host.
-    pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.request_with_query(method, path, None)
+    pub fn build_request(&self, method: Method, path: &str) -> RequestBuilder {
+        self.build_request_with_query(method, path, None)
     }
 
     /// Like `request`, with a query string that is sent unchanged.
-    pub fn request_with_query(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
+    pub fn build_request_with_query(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
         let mut url = self.base.clone();
         url.set_query(query);
         url.set_path(&format!("{}/{path}", self.base.path().trim_end_matches('/')));
@@ -229,7 +229,7 @@ fn build_http_client(
     proxy: Option<Url>,
 ) -> Result<Client, OutboundError> {
     let mut builder = Client::builder()
-        .use_preconfigured_tls(egress.tls_config()?)
+        .use_preconfigured_tls(egress.load_tls_config()?)
         .https_only(base.scheme() == "https")
         .http1_only()
         .redirect(Policy::none())

@@ -26,7 +26,7 @@ pub struct TlsEndpoint {
 impl TlsEndpoint {
     /// Validates the host (a name or an IP address) and the settings. Nothing is sent yet.
     pub fn new(host: &str, port: u16, egress: &EgressSettings) -> Result<Self, OutboundError> {
-        let tls = egress.tls_config()?;
+        let tls = egress.load_tls_config()?;
         if egress.proxy.is_some() {
             return Err(OutboundError::ProxyUnsupported);
         }

@@ -21,7 +21,7 @@ const LIMIT: usize = 1 << 20;
 
 async fn call(address: &str, egress: &EgressSettings, path: &str) -> Result<OutboundResponse, OutboundError> {
     let remote = OutboundClient::new(address, egress)?;
-    let request = remote.request(Method::GET, path).timeout(Duration::from_secs(5));
+    let request = remote.build_request(Method::GET, path).timeout(Duration::from_secs(5));
     remote.send(request.header(AUTHORIZATION, "secret"), LIMIT).await
 }
 
@@ -139,7 +139,7 @@ async fn a_path_cannot_lead_to_another_host() {
     let server = TestServer::start(Router::new());
     let remote = OutboundClient::new(&format!("{}/below/", server.url()), &server.egress()).unwrap();
     for path in ["//192.0.2.1/x", "../../x", "https://192.0.2.1/x", "\\\\192.0.2.1\\x", "@192.0.2.1", "x?y#z"] {
-        let request = remote.request(Method::GET, path).build().unwrap();
+        let request = remote.build_request(Method::GET, path).build().unwrap();
         assert_eq!(request.url().origin(), remote.base.origin(), "{path}");
     }
 }
@@ -227,7 +227,7 @@ async fn responses_are_limited_in_size() {
     assert_eq!(call(&server.url(), &server.egress(), "fits").await.unwrap().body.len(), LIMIT);
     let remote = OutboundClient::new(&server.url(), &server.egress()).unwrap();
     for path in ["silent", "dripping"] {
-        let outcome = remote.send(remote.request(Method::GET, path).timeout(Duration::from_millis(300)), LIMIT).await;
+        let outcome = remote.send(remote.build_request(Method::GET, path).timeout(Duration::from_millis(300)), LIMIT).await;
         assert!(matches!(outcome, Err(OutboundError::Timeout)), "{path}: {outcome:?}");
     }
 }
@@ -241,8 +241,8 @@ async fn the_idle_timeout_begins_with_the_body() {
     let server = TestServer::start(Router::new().route("/working", get(working)).route("/stalled", get(stalled)));
     let remote =
         OutboundClient { idle_timeout: PAUSE_MAX, ..OutboundClient::new(&server.url(), &server.egress()).unwrap() };
-    assert!(remote.send(remote.request(Method::GET, "working"), LIMIT).await.is_ok());
-    assert!(matches!(remote.send(remote.request(Method::GET, "stalled"), LIMIT).await, Err(OutboundError::Timeout)));
+    assert!(remote.send(remote.build_request(Method::GET, "working"), LIMIT).await.is_ok());
+    assert!(matches!(remote.send(remote.build_request(Method::GET, "stalled"), LIMIT).await, Err(OutboundError::Timeout)));
 }
 
 #[tokio::test]
@@ -311,8 +311,8 @@ async fn a_closed_server_admits_only_its_client_certificate() {
 async fn a_body_that_may_be_cut_off_is_refused_unless_it_is_ignored() {
     let server = TestServer::start_abrupt().await;
     let remote = OutboundClient::new(&server.url(), &server.egress()).unwrap();
-    assert_eq!(remote.send_ignoring_body(remote.get()).await.unwrap().status, Status::OK);
-    let download = remote.send(remote.get(), LIMIT).await;
+    assert_eq!(remote.send_ignoring_body(remote.build_get_request()).await.unwrap().status, Status::OK);
+    let download = remote.send(remote.build_get_request(), LIMIT).await;
     assert!(
         matches!(&download, Err(OutboundError::Connection(cause)) if cause.contains("close_notify")),
         "{download:?}"

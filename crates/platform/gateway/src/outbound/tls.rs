@@ -17,7 +17,7 @@ use crate::listener::ANNOUNCED_CERTIFICATE;
 impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from
     /// [`AllowList::resolve_allowed_addresses`](super::AllowList::resolve_allowed_addresses).
-    pub fn tls_config(&self) -> Result<ClientConfig, OutboundError> {
+    pub fn load_tls_config(&self) -> Result<ClientConfig, OutboundError> {
         let builder = client_config_builder(load_verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
         let (certificate, key) = match (&self.certificate, &self.key) {
             (None, None) => return Ok(builder.with_no_client_auth()),

@@ -60,7 +60,7 @@ async fn report_liveness() -> &'static str {
 /// For load balancers: whether the store can be read.
 #[utoipa::path(get, path = "/health/ready", tag = "Server", operation_id = "ready", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
 async fn report_readiness(State(access): State<Arc<AccessService>>) -> Result<&'static str, StatusCode> {
-    access.is_ready().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
+    access.is_store_readable().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Returns this OpenAPI description.

@@ -71,7 +71,7 @@ impl ColumnChart {
     }
 
     /// The top of the y-axis: a round, even number that no column exceeds.
-    fn y_axis_max(&self) -> u64 {
+    fn compute_y_axis_max(&self) -> u64 {
         let highest =
             (0..self.labels.len()).map(|column| self.column_values(column).iter().sum()).max().unwrap_or(0u64).max(2);
         let unit = 10u64.pow(highest.ilog10());
@@ -80,7 +80,7 @@ impl ColumnChart {
     }
 
     fn grid_lines(&self) -> [(f64, u64); 2] {
-        [(PLOT_TOP, self.y_axis_max()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.y_axis_max() / 2)]
+        [(PLOT_TOP, self.compute_y_axis_max()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.compute_y_axis_max() / 2)]
     }
 
     /// A column's left edge and width, in percent. The leftmost 7 % is reserved for the y-axis.
@@ -95,7 +95,7 @@ impl ColumnChart {
 
     fn build_segments(&self) -> Vec<ColumnSegment<'_>> {
         let mut segments = Vec::new();
-        let scale = PLOT_HEIGHT / self.y_axis_max() as f64;
+        let scale = PLOT_HEIGHT / self.compute_y_axis_max() as f64;
         for (column, label) in self.labels.iter().enumerate() {
             let (left, width) = self.column_bounds(column);
             let mut y = PLOT_TOP + PLOT_HEIGHT;
@@ -107,7 +107,7 @@ impl ColumnChart {
                     y: format!("{y:.1}"),
                     height: format!("{height:.1}"),
                     class: &series.class,
-                    title: format!("{label}, {}: {}", series.name, crate::text::number(value)),
+                    title: format!("{label}, {}: {}", series.name, crate::text::format_number(value)),
                     link: self.segment_link(column, series),
                 });
             }
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn the_scale_is_round_and_holds_the_highest_stack() {
         let top =
-            |a, b| ColumnChart::new("", ["x".to_owned()]).with_series("a", [a]).with_series("b", [b]).y_axis_max();
+            |a, b| ColumnChart::new("", ["x".to_owned()]).with_series("a", [a]).with_series("b", [b]).compute_y_axis_max();
         assert_eq!([top(0, 0), top(1, 2), top(20, 9), top(500, 401)], [2, 4, 30, 1_000]);
     }
 

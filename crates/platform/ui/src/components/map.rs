@@ -6,7 +6,7 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_interop::alert::Geometry;
 
-use super::projection::{HEIGHT, WIDTH, is_on_map, project};
+use super::projection::{HEIGHT, WIDTH, is_on_map, project_onto_map};
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
 const COUNTRIES: &str = include_str!("../../assets/europe.txt");
@@ -114,7 +114,7 @@ impl EuropeMap {
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
     pub fn add_point(&mut self, [longitude, latitude]: [f64; 2], tone: StatusTone, title: impl Into<String>) -> bool {
-        let (x, y) = project(longitude, latitude);
+        let (x, y) = project_onto_map(longitude, latitude);
         if is_on_map((x, y)) {
             self.focus = (x, y);
             self.points.push((MapMarker { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() }, None));
@@ -134,7 +134,7 @@ impl EuropeMap {
         let outline = geometry.outline();
         if outline.len() > 1 {
             let positions = Vec::from_iter(outline.into_iter().map(<[f64; 2]>::from));
-            let projected = positions.iter().map(|[longitude, latitude]| project(*longitude, *latitude));
+            let projected = positions.iter().map(|[longitude, latitude]| project_onto_map(*longitude, *latitude));
             let path: String = projected.map(|(x, y)| format!("{x:.1},{y:.1} ")).collect();
             // A line that ends where it begins is an area.
             let end = if positions.first() == positions.last() { "z" } else { "" };

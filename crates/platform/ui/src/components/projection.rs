@@ -9,7 +9,7 @@ const SCALE: f64 = 1_300.0;
 const CENTRE_ON_MAP: (f64, f64) = (465.0, 450.0);
 
 /// The position on the map, which may lie outside it.
-pub(super) fn project(longitude: f64, latitude: f64) -> (f64, f64) {
+pub(super) fn project_onto_map(longitude: f64, latitude: f64) -> (f64, f64) {
     let (sin_lon, cos_lon) = (longitude - CENTRE_DEGREES.0).to_radians().sin_cos();
     let (sin_lat, cos_lat) = latitude.to_radians().sin_cos();
     let (sin_0, cos_0) = CENTRE_DEGREES.1.to_radians().sin_cos();

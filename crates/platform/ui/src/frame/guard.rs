@@ -49,9 +49,9 @@ pub fn build_guarded_router(site: &Arc<ConsoleSite>, pages: Router, public: Rout
         .route("/signout", post(sign_out))
         .fallback(async || PageError::not_found())
         .method_not_allowed_fallback(async || PageError::not_found())
-        .layer(from_fn_with_state(site.clone(), require_session))
+        .layer(from_fn_with_state(site.clone(), authenticate_and_log_request))
         .merge(public)
-        .merge(site.layout.asset_routes())
+        .merge(site.layout.build_asset_routes())
         .layer(CatchPanicLayer::new())
         .layer(map_response(add_security_headers))
 }
@@ -60,7 +60,7 @@ pub fn build_guarded_router(site: &Arc<ConsoleSite>, pages: Router, public: Rout
 ///
 /// It adds the [`Viewer`], the person behind the session cookie, to the request. It also logs each such request,
 /// and turns a handler's error into an error page.
-async fn require_session(State(site): State<Arc<ConsoleSite>>, request: Request, next: Next) -> Response {
+async fn authenticate_and_log_request(State(site): State<Arc<ConsoleSite>>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let Some(session) = site.read_session_cookie(request.headers()) else { return redirect_to_sign_in(&request) };
     let viewer = match Viewer::from_session(site, session).await {
@@ -115,7 +115,7 @@ async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
     let site = viewer.site.clone();
     let session = viewer.session.clone();
     viewer.run_blocking_for_page(move || Ok(site.sessions.revoke_secret(SecretPurpose::Session, &session)?)).await?;
-    Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
+    Ok(([viewer.site.build_set_cookie_header("session", "")], Redirect::to("/signin")).into_response())
 }
 
 fn render_error(error: &PageError, viewer: &Viewer) -> Response {

@@ -16,7 +16,7 @@ pub fn parse_object_id(text: &str) -> Result<ObjectUuid, PageError> {
 }
 
 /// A response that the browser saves as a file. `name` is not escaped, so it must contain no quotation marks.
-pub fn download_response(name: &str, media_type: &str, content: impl Into<Body>) -> Response {
+pub fn build_download_response(name: &str, media_type: &str, content: impl Into<Body>) -> Response {
     let disposition = format!("attachment; filename=\"{name}\"");
     ([(CONTENT_TYPE, media_type.to_owned()), (CONTENT_DISPOSITION, disposition)], content.into()).into_response()
 }

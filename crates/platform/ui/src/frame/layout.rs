@@ -38,7 +38,7 @@ impl Layout {
     }
 
     /// The static files hold nothing secret, so they need no session.
-    pub(super) fn asset_routes(&self) -> Router {
+    pub(super) fn build_asset_routes(&self) -> Router {
         let assets = [
             ("/assets/console.css", "text/css; charset=utf-8", self.styles.clone()),
             ("/assets/console.js", "text/javascript; charset=utf-8", Bytes::from(SCRIPT)),

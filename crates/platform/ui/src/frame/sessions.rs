@@ -148,7 +148,7 @@ impl Sessions {
         secret: &SessionSecret,
     ) -> Result<Option<(Arc<Account>, SignInMethod)>, ServiceError> {
         let Some(stored) = self.entries.get(&derive_storage_key(purpose, secret))? else { return Ok(None) };
-        let account = self.validate_entry(&stored);
+        let account = self.resolve_valid_session(&stored);
         if account.is_none() {
             self.revoke_secret(purpose, secret)?;
         }
@@ -171,14 +171,14 @@ impl Sessions {
     pub fn delete_invalid(&self) -> Result<(), ServiceError> {
         let stored = self.entries.read_range("", "", ENTRIES_MAX)?.into_iter();
         let ended: Vec<_> =
-            stored.filter(|(_, entry)| self.validate_entry(entry).is_none()).map(|(name, _)| (name, None)).collect();
+            stored.filter(|(_, entry)| self.resolve_valid_session(entry).is_none()).map(|(name, _)| (name, None)).collect();
         if !ended.is_empty() {
             self.entries.commit_changes(ended)?;
         }
         Ok(())
     }
 
-    fn validate_entry(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
+    fn resolve_valid_session(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
         let entry =
             serde_json::from_slice::<StoredSession>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
         let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();

@@ -50,7 +50,7 @@ impl ConsoleSite {
     }
 
     /// Builds a `Set-Cookie` header. An empty value deletes the cookie.
-    pub fn set_cookie(&self, purpose: &str, value: &str) -> (header::HeaderName, String) {
+    pub fn build_set_cookie_header(&self, purpose: &str, value: &str) -> (header::HeaderName, String) {
         let removal = if value.is_empty() { "; Max-Age=0" } else { "" };
         let name = self.cookie_name(purpose);
         (header::SET_COOKIE, format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{removal}"))

@@ -12,7 +12,7 @@ impl Writer {
     ///
     /// Refuses them at once if they cannot fit in one flush, or if too many leaves already await a signature.
     /// Answers and I/O commands go to `out`.
-    pub(super) fn enqueue_append(
+    pub(super) fn enqueue_or_refuse_append(
         &mut self,
         now: WriterTime,
         append: QueuedAppend,
@@ -68,7 +68,7 @@ impl Writer {
     }
 
     /// Reports whether queueing succeeded. After a failure, the leaves stay in the lane and may still be written.
-    pub(super) fn report_queueing_result(
+    pub(super) fn record_and_report_queueing_result(
         &mut self,
         ticket: AppendTicket,
         is_queued: bool,
@@ -86,7 +86,7 @@ impl Writer {
     }
 
     /// Reports the status to each caller that has waited for `sign_wait_ms`, or first queues its append durably.
-    pub(super) fn answer_overdue_callers(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn answer_or_queue_overdue_appends(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         for (ticket, append) in &mut self.waiting {
             if append.answered || append.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
                 continue;

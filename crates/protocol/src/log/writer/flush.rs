@@ -13,7 +13,7 @@ impl Writer {
         if !self.gate.is_open() || !matches!(self.stage, FlushStage::Idle) {
             return;
         }
-        let Some(appends) = self.lanes.take_if_due(now) else { return };
+        let Some(appends) = self.lanes.take_batch_if_due(now) else { return };
 
         let flush = self.sequence_appends(appends);
         out.push(LogWriterOutput::Persist(flush.clone()));
@@ -42,7 +42,7 @@ impl Writer {
         Flush { first, tickets, head, before, after }
     }
 
-    pub(super) fn handle_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn advance_to_fencing(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Persisting(flight) if flight.flush.head == head => {
                 self.frontier = flight.flush.after.clone();
@@ -53,26 +53,26 @@ impl Writer {
                         *persisted = true;
                     }
                 }
-                out.push(self.fence_command(head));
+                out.push(self.build_fence_command(head));
                 FlushStage::Fencing(InFlightFlush { retry_at: None, ..flight })
             }
             other => other,
         };
     }
 
-    pub(super) fn handle_fenced(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn advance_to_signing(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Fencing(flight) if flight.flush.head == head => {
                 self.fence =
                     Some(FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot });
-                out.push(self.sign_command(now, head));
+                out.push(self.build_sign_command(now, head));
                 FlushStage::Signing(InFlightFlush { retry_at: None, ..flight })
             }
             other => other,
         };
     }
 
-    pub(super) fn handle_signed(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn persist_signature_or_schedule_retry(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Signing(flight) if self.is_valid_checkpoint_for_head(&note, flight.flush.head) => {
                 out.push(LogWriterOutput::PersistNote(note.clone()));
@@ -98,7 +98,7 @@ impl Writer {
         keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok())
     }
 
-    pub(super) fn handle_note_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn finish_and_announce_flush(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::PersistingNote(flight, note) if flight.flush.head == head => {
                 self.signed = Some(head);
@@ -116,11 +116,11 @@ impl Writer {
         };
     }
 
-    pub(super) fn handle_failure(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn handle_failed_command(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
         let retry_at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
             (_, WriterStep::FenceConflict) => return self.halt(out),
-            (_, WriterStep::Queue(ticket)) => return self.report_queueing_result(ticket, false, out),
+            (_, WriterStep::Queue(ticket)) => return self.record_and_report_queueing_result(ticket, false, out),
             (FlushStage::Persisting(flight), WriterStep::Persist)
             | (FlushStage::Fencing(flight), WriterStep::Fence)
             | (FlushStage::Signing(flight), WriterStep::Sign)
@@ -139,20 +139,20 @@ impl Writer {
         flight.retry_at = None;
         let command = match &self.stage {
             FlushStage::Persisting(flight) => LogWriterOutput::Persist(flight.flush.clone()),
-            FlushStage::Fencing(flight) => self.fence_command(flight.flush.head),
-            FlushStage::Signing(flight) => self.sign_command(now, flight.flush.head),
+            FlushStage::Fencing(flight) => self.build_fence_command(flight.flush.head),
+            FlushStage::Signing(flight) => self.build_sign_command(now, flight.flush.head),
             FlushStage::PersistingNote(_, note) => LogWriterOutput::PersistNote(note.clone()),
             FlushStage::Idle | FlushStage::Halted => return,
         };
         out.push(command);
     }
 
-    pub(super) fn fence_command(&self, head: Head) -> LogWriterOutput {
+    pub(super) fn build_fence_command(&self, head: Head) -> LogWriterOutput {
         let new = FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot };
         LogWriterOutput::Fence { old: self.fence, new }
     }
 
-    fn sign_command(&self, now: WriterTime, head: Head) -> LogWriterOutput {
+    fn build_sign_command(&self, now: WriterTime, head: Head) -> LogWriterOutput {
         let checkpoint = Checkpoint { origin: self.config.origin.clone(), size: head.size, root: head.root };
         LogWriterOutput::Sign { checkpoint, timestamp: now.wall }
     }

@@ -73,13 +73,13 @@ impl LaneQueues {
     pub(super) fn next_flush_time(&self) -> Option<u64> {
         let urgent = self.has_urgent_work().then(|| self.bucket.next_token_time());
         let normal = self.normal.front().map(|(since, _)| {
-            if self.normal_is_full() { *since } else { since.saturating_add(self.normal_interval_ms) }
+            if self.is_normal_lane_full() { *since } else { since.saturating_add(self.normal_interval_ms) }
         });
         urgent.into_iter().chain(normal).min()
     }
 
     /// Removes and returns the appends for one flush, urgent ones first. Returns `None` while neither lane is due.
-    pub(super) fn take_if_due(&mut self, now: WriterTime) -> Option<Vec<QueuedAppend>> {
+    pub(super) fn take_batch_if_due(&mut self, now: WriterTime) -> Option<Vec<QueuedAppend>> {
         // Urgent flushes are rate-limited.
         let urgent_due = self.has_urgent_work() && self.bucket.try_take_token(now.millis);
         if !urgent_due && !self.is_normal_lane_due(now) {
@@ -99,7 +99,7 @@ impl LaneQueues {
 
         // Never overtake a remaining urgent append, because it may be a barrier.
         if !self.skipped_normal_lane && self.urgent.is_empty() {
-            self.drain_normal_lane(capacity, &mut batch);
+            self.fill_batch_from_normal_lane(capacity, &mut batch);
         }
         Some(batch)
     }
@@ -107,11 +107,11 @@ impl LaneQueues {
     /// Whether the normal lane is full, or its oldest append has waited a whole interval.
     fn is_normal_lane_due(&self, now: WriterTime) -> bool {
         let is_overdue = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
-        self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| is_overdue(since))
+        self.is_normal_lane_full() || self.normal.front().is_some_and(|(since, _)| is_overdue(since))
     }
 
     /// Moves as many appends from the normal lane to `batch` as fit in `capacity`.
-    fn drain_normal_lane(&mut self, mut capacity: FlushCapacity, batch: &mut Vec<QueuedAppend>) {
+    fn fill_batch_from_normal_lane(&mut self, mut capacity: FlushCapacity, batch: &mut Vec<QueuedAppend>) {
         while let Some((_, append)) = self.normal.pop_front_if(|(_, append)| capacity.try_reserve(append)) {
             self.expedited = self.expedited.saturating_sub(1);
             self.normal_leaves -= append.leaves.len();
@@ -124,7 +124,7 @@ impl LaneQueues {
         !self.urgent.is_empty() || self.expedited > 0
     }
 
-    fn normal_is_full(&self) -> bool {
+    fn is_normal_lane_full(&self) -> bool {
         self.normal_leaves >= FLUSH_LEAVES_MAX || self.normal_bytes >= FLUSH_BYTES_MAX
     }
 }

@@ -125,7 +125,7 @@ impl Writer {
         let mut out = Vec::new();
         if writer.gate.is_open() {
             out.push(LogWriterOutput::GateOpened(GateOpenReason::OnlyHub));
-            writer.start_signing(now, &mut out);
+            writer.resume_or_start_flush(now, &mut out);
         } else {
             out.push(LogWriterOutput::AskPeers);
         }
@@ -144,17 +144,17 @@ impl Writer {
         match input {
             // New entries from callers.
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
-                self.enqueue_append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
+                self.enqueue_or_refuse_append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
 
-            LogWriterInput::Queued(ticket) => self.report_queueing_result(ticket, true, &mut out),
+            LogWriterInput::Queued(ticket) => self.record_and_report_queueing_result(ticket, true, &mut out),
 
             // Progress of the batch that is being stored and signed (the flush).
-            LogWriterInput::Persisted(head) => self.handle_persisted(head, &mut out),
-            LogWriterInput::Fenced(head) => self.handle_fenced(now, head, &mut out),
-            LogWriterInput::Signed(note) => self.handle_signed(now, note, &mut out),
-            LogWriterInput::NotePersisted(head) => self.handle_note_persisted(head, &mut out),
-            LogWriterInput::Failed(step) => self.handle_failure(now, step, &mut out),
+            LogWriterInput::Persisted(head) => self.advance_to_fencing(head, &mut out),
+            LogWriterInput::Fenced(head) => self.advance_to_signing(now, head, &mut out),
+            LogWriterInput::Signed(note) => self.persist_signature_or_schedule_retry(now, note, &mut out),
+            LogWriterInput::NotePersisted(head) => self.finish_and_announce_flush(head, &mut out),
+            LogWriterInput::Failed(step) => self.handle_failed_command(now, step, &mut out),
 
             // The start-up gate, which blocks signing until peers confirm that our copy of the log is current.
             LogWriterInput::PeerHead { hub, view } => self.handle_peer_head(now, hub, view, &mut out),
@@ -265,14 +265,14 @@ impl Writer {
     fn open_gate_and_start_signing(&mut self, now: WriterTime, reason: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
         if self.gate.try_open() {
             out.push(LogWriterOutput::GateOpened(reason));
-            self.start_signing(now, out);
+            self.resume_or_start_flush(now, out);
         }
     }
 
     /// Starts signing, beginning with the pending head if there is one.
-    fn start_signing(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+    fn resume_or_start_flush(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         match &self.stage {
-            FlushStage::Fencing(flight) => out.push(self.fence_command(flight.flush.head)),
+            FlushStage::Fencing(flight) => out.push(self.build_fence_command(flight.flush.head)),
             _ => self.start_flush_if_due(now, out),
         }
     }
@@ -282,6 +282,6 @@ impl Writer {
             self.open_gate_and_start_signing(now, opening, out);
         }
         self.retry_failed_command(now, out);
-        self.answer_overdue_callers(now, out);
+        self.answer_or_queue_overdue_appends(now, out);
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct EncodedUnit<'p> {
 }
 
 impl<'p> SplitPayload<'p> {
-    pub(super) fn new(payload: &'p [u8]) -> Option<Self> {
+    pub(super) fn parse(payload: &'p [u8]) -> Option<Self> {
         let mut decoder = Decoder::new(payload);
         decoder.map().ok()?;
 

@@ -40,7 +40,7 @@ impl Schema for MispSchema {
             | roles_of_plain_tag(unit, path)
             | roles_of_last_key(unit, last_key)
             | roles_of_event_field(path, last_key)
-            | FieldRoles::STRUCTURE.when(ends_with_key && is_structure(last_key))
+            | FieldRoles::STRUCTURE.when(ends_with_key && is_structural_key(last_key))
             // Neither free-form `meta` data nor text that a person types comes from a fixed vocabulary.
             | FieldRoles::VOCABULARY.when(!is_under_meta && !is_entered_by_hand(unit, last_key))
             | FieldRoles::FREE_TEXT.when(is_text_type)
@@ -201,7 +201,7 @@ fn roles_of_event_field(path: &[PathStep], last: &str) -> FieldRoles {
 }
 
 /// Whether a field survives generalisation. Any other field could identify the same person.
-fn is_structure(key: &str) -> bool {
+fn is_structural_key(key: &str) -> bool {
     matches!(key, "uuid" | "type" | "category" | "object_relation" | "timestamp" | "deleted" | "distribution")
         || matches!(key, "to_ids" | "disable_correlation")
 }

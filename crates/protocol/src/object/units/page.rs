@@ -50,8 +50,8 @@ impl PackedUnitPage {
     }
 
     /// Adds a unit with the number of its marking to a page that is not full.
-    pub(super) fn push(&mut self, unit: Unit, marking: u32) {
-        let prefix_len = self.encode_unit(&unit, marking).expect("writing to a Vec cannot fail");
+    pub(super) fn push_and_compress_if_full(&mut self, unit: Unit, marking: u32) {
+        let prefix_len = self.append_unit_delta(&unit, marking).expect("writing to a Vec cannot fail");
         self.len += 1;
         self.kinds.insert(unit.kind);
 
@@ -65,7 +65,7 @@ impl PackedUnitPage {
     }
 
     /// Encodes `unit` as a delta to the previous unit, and returns the length of its path prefix.
-    fn encode_unit(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
+    fn append_unit_delta(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
         let mut out = Encoder::new(VecWriter(&mut self.encoded));
         let prefix = unit.common_path_prefix();
         out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;

@@ -149,7 +149,7 @@ fn extract_salts_and_inline_marking(
     proof: &mut ViewProof,
     out: &mut Vec<u8>,
 ) -> Result<(), ViewError> {
-    let stripped = take_salts(encoded, number, &mut proof.salts)?;
+    let stripped = split_off_salts(encoded, number, &mut proof.salts)?;
     let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
 
     let marking_number: u32 = minicbor::decode(unit.marking()).map_err(shape_error)?;
@@ -160,7 +160,7 @@ fn extract_salts_and_inline_marking(
 
 /// Appends a unit's explicit salts to `salts`, and returns the unit without them. `None` leaves it as it is: it has no salts, or has
 /// extension keys, which encoding it again would lose.
-fn take_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option<Vec<u8>>, ViewError> {
+fn split_off_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option<Vec<u8>>, ViewError> {
     if !UnitBytes::parse(encoded)?.may_have_opening {
         return Ok(None);
     }

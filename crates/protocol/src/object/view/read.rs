@@ -49,7 +49,7 @@ pub(in crate::object) fn read_verified_with_proof(
     let parsed = ParsedView::read(payload, |unit, markings| {
         openings.hash_unit(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
     })?;
-    parsed.verify_against(share, openings.hashed_units, &disclosed)?;
+    parsed.verify_markings_and_root(share, openings.hashed_units, &disclosed)?;
     Ok(parsed)
 }
 
@@ -126,7 +126,7 @@ impl ParsedView {
     ///
     /// `salted_units` counts the units that came with explicit salts, and `disclosed` holds the hashes of their
     /// leaves.
-    fn verify_against(&self, share: &PublishShare, salted_units: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
+    fn verify_markings_and_root(&self, share: &PublishShare, salted_units: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
         // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
         if self.markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
             return Err(ViewError::ShareMarkingTooWeak);
@@ -134,13 +134,13 @@ impl ParsedView {
 
         // An explicit proof needs salts on every unit. The other two derive them from seeds, and allow none.
         let root = match &self.proof {
-            ProofPart::Full(full) if salted_units == 0 => self.compute_full_root(share, full)?,
+            ProofPart::Full(full) if salted_units == 0 => self.check_size_and_compute_root(share, full)?,
             ProofPart::Explicit(part) if salted_units == self.units.len() => {
-                self.compute_redacted_root(share, disclosed, &part.rest)?
+                self.validate_and_compute_redacted_root(share, disclosed, &part.rest)?
             }
             ProofPart::Seeded(part) if salted_units == 0 => {
                 let disclosed = self.hash_seeded_leaves(&self.locate_seeded_leaves(part, share)?)?;
-                self.compute_redacted_root(share, &disclosed, &part.rest)?
+                self.validate_and_compute_redacted_root(share, &disclosed, &part.rest)?
             }
             _ => return Err(ViewError::Form),
         };
@@ -149,7 +149,7 @@ impl ParsedView {
     }
 
     /// Rebuilds the tree of an unredacted copy, checks its size against `share`, and returns its root.
-    fn compute_full_root(&self, share: &PublishShare, full: &FullPart) -> Result<ObjectRoot, ViewError> {
+    fn check_size_and_compute_root(&self, share: &PublishShare, full: &FullPart) -> Result<ObjectRoot, ViewError> {
         let tree = AttributeTree::from_units(&self.units, full.native_digest, full.seed.clone())?;
         if tree.padded_count() != share.padded_count {
             return Err(ViewError::PaddedCount { found: tree.padded_count(), expected: share.padded_count });
@@ -157,7 +157,7 @@ impl ParsedView {
         Ok(tree.object_root())
     }
 
-    fn compute_redacted_root(
+    fn validate_and_compute_redacted_root(
         &self,
         share: &PublishShare,
         disclosed: &Subtrees,
@@ -276,7 +276,7 @@ impl<'m> UnitValidator<'m> {
     /// Paths are sent abbreviated, so a small payload could expand to a huge one. Call this before expanding `unit`.
     fn add_and_check_expanded_size(&mut self, unit: &ViewUnit) -> Result<(), ViewError> {
         let marking_bytes = *self.marking_sizes.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
-        Ok(self.budget.add_within_limits(unit.leaves.len(), unit.expanded_paths_size(), marking_bytes)?)
+        Ok(self.budget.add_and_check_limits(unit.leaves.len(), unit.expanded_paths_size(), marking_bytes)?)
     }
 
     /// Returns marking `number` if it keeps the order of first use: after 0 and 1, a unit may have 0, 1 or 2, but not 3.

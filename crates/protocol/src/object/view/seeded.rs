@@ -103,7 +103,7 @@ impl SeededLeaves {
 
         for (unit_number, shown_count) in (0u32..).zip(shown) {
             let (skipped, withheld) = parse_gap(gaps.next_if(|gap| gap.unit == unit_number))?;
-            let count = count_attributes(shown_count, withheld)?;
+            let count = count_attributes_and_check_offsets(shown_count, withheld)?;
 
             // A unit takes one leaf for itself and one per attribute.
             let start = next_leaf.saturating_add(skipped);
@@ -138,7 +138,7 @@ fn parse_gap(gap: Option<&Gap>) -> Result<(u64, &[u32]), ViewError> {
 }
 
 /// Counts all attributes of a unit. The `withheld` offsets must ascend, and stay below that count.
-fn count_attributes(shown_count: u32, withheld: &[u32]) -> Result<u32, ViewError> {
+fn count_attributes_and_check_offsets(shown_count: u32, withheld: &[u32]) -> Result<u32, ViewError> {
     let count = u32::try_from(shown_count as usize + withheld.len()).map_err(|_| ViewError::Index)?;
     ensure(withheld.iter().chain([&count]).is_sorted_by(|a, b| a < b), ViewError::Index)?;
     Ok(count)

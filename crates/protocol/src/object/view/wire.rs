@@ -61,7 +61,7 @@ pub(crate) struct FullPart {
 impl FullPart {
     /// Marks a part that was read under [`TREE_FULL`]. Only that key names the scheme.
     pub(super) fn with_seed_tree(self) -> Self {
-        Self { seed: AttributeSeed::tree(*self.seed.expose()), native_digest: self.native_digest }
+        Self { seed: AttributeSeed::tree(*self.seed.secret_bytes()), native_digest: self.native_digest }
     }
 }
 
@@ -278,7 +278,7 @@ impl<'b, C> Decode<'b, C> for ViewLeaf {
 
 impl<C> Encode<C> for AttributeSeed {
     fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
-        e.bytes(self.expose())?.ok()
+        e.bytes(self.secret_bytes())?.ok()
     }
 }
 

@@ -102,7 +102,7 @@ impl Selection {
             builder.add_unit(unit.first_leaf, self.flags.get(unit.attribute_flags.clone()).unwrap_or_default());
         }
 
-        let root = (NodePosition::root(tree.layout.leaves), *tree.seed.expose());
+        let root = (NodePosition::root(tree.layout.leaves), *tree.seed.secret_bytes());
         builder.finish(&[root], hidden_hashes)
     }
 }
@@ -162,14 +162,14 @@ impl<'t> View<'t> {
     fn new(tree: &'t AttributeTree<'t>, redaction: Option<Redaction>) -> Self {
         let view = Self { tree, redaction, encoded: Arc::default() };
         let encoded = if view.is_full() {
-            tree.full.get_or_init(|| view.measure_and_buffer()).clone()
+            tree.full.get_or_init(|| view.encode_to_bounded_buffer()).clone()
         } else {
-            view.measure_and_buffer()
+            view.encode_to_bounded_buffer()
         };
         Self { encoded, ..view }
     }
 
-    fn measure_and_buffer(&self) -> Arc<EncodedViewBuffer> {
+    fn encode_to_bounded_buffer(&self) -> Arc<EncodedViewBuffer> {
         let units = self.tree.units;
         let may_fit = units.values() <= KEPT_VALUES_MAX && units.octets() <= KEPT_BYTES_MAX as u64;
         let mut measured = EncodedViewBuffer { len: 0, bytes: may_fit.then(Vec::new) };
@@ -268,7 +268,7 @@ impl<'t> View<'t> {
 
         if !smaller.is_empty() {
             let mut units = Vec::new();
-            self.visit_disclosed_units(redaction, smaller, 0, &mut |index, encoded| {
+            self.encode_and_visit_disclosed_units(redaction, smaller, 0, &mut |index, encoded| {
                 units.push((index, encoded.to_vec()));
                 Ok(())
             })?;
@@ -276,7 +276,7 @@ impl<'t> View<'t> {
             units.into_iter().try_for_each(|(_, encoded)| out.write_all(&encoded))?;
         }
 
-        self.visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
+        self.encode_and_visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
     }
 
     /// Encodes each unit (record) that a redacted copy of a document discloses, in document order, and calls
@@ -284,7 +284,7 @@ impl<'t> View<'t> {
     ///
     /// The Merkle tree groups units by their handling rules (their marking), one subtree or "region" for each. Only
     /// units in `regions` are visited. The copy numbers their markings consecutively from `first_marking`.
-    fn visit_disclosed_units(
+    fn encode_and_visit_disclosed_units(
         &self,
         redaction: &Redaction,
         regions: &[u32],

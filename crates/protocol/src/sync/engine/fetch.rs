@@ -13,7 +13,7 @@ impl SyncEngine {
     /// mirror, our copy of that log. This is how a hub catches up after it has missed entries.
     ///
     /// Nothing is written here: commands to store the entries or to report the peer are pushed to `step.out`.
-    pub(super) fn handle_package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
+    pub(super) fn verify_and_commit_package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
         // If a log's owner has signed two histories (a fork), the log is frozen: we copy it only up to a fixed
         // size.
         let end = self.mirror_size_limit(&log);
@@ -49,7 +49,7 @@ impl SyncEngine {
         self.reset_fetch_backoff(&log);
 
         // Act on any fork evidence in the entries before they are stored, so that a crash cannot lose it.
-        self.process_evidence_and_heads(step, &commit);
+        self.investigate_reported_forks_and_heads(step, &commit);
         step.out.push(SyncEngineOutput::Commit(Box::new(commit)));
     }
 
@@ -64,15 +64,15 @@ impl SyncEngine {
         self.stop_fetching_from(from, log);
 
         // A fork search decides later whom to blame. Honest peers may disagree about a frozen log.
-        let is_searching = self.start_fork_search(step, log, head, from, Some(from));
+        let is_searching = self.try_start_fork_search(step, log, head, from, Some(from));
         if !is_searching && !self.is_rejected_or_frozen(&log) {
             step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Package });
         }
 
-        self.start_fetch(step, log);
+        self.start_fetch_if_needed(step, log);
     }
 
-    pub(super) fn handle_fetch_end(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId) {
+    pub(super) fn finish_or_continue_fetch(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(fetch) = mirror.fetch.take_if(|fetch| fetch.peer == from) else { return };
 
@@ -87,12 +87,12 @@ impl SyncEngine {
             if !fetch.delivered {
                 self.stop_fetching_from(from, log);
             }
-            self.start_fetch(step, log);
+            self.start_fetch_if_needed(step, log);
         }
     }
 
     /// Requests the missing entries from a connected peer that has them, unless a fetch is already running.
-    pub(super) fn start_fetch(&mut self, step: &mut StepContext<'_>, log: LogId) {
+    pub(super) fn start_fetch_if_needed(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let end = self.mirror_size_limit(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(target) = mirror.target.clone() else { return };

@@ -55,7 +55,7 @@ impl SyncEngine {
     ///
     /// Returns `AwaitsRoster` if the caller should try again with a newer roster (the list of hubs and their keys),
     /// and `Final` if the evidence is dealt with, whether it was valid or not.
-    pub(super) fn verify_and_apply_evidence(
+    pub(super) fn verify_evidence_and_freeze_log(
         &mut self,
         step: &mut StepContext<'_>,
         share: &EvidenceShare,
@@ -83,12 +83,12 @@ impl SyncEngine {
         // Stop following the log, tell the caller, and pass the evidence on through our own log.
         self.freeze_log(share.clone(), fork);
         step.out.push(SyncEngineOutput::Convicted { at: share.freezes_at(), evidence: Box::new(share) });
-        self.append_pending_evidence_to_log(step);
+        self.request_logging_of_due_evidence(step);
         EvidenceOutcome::Final
     }
 
     /// Asks the caller to write pending fork evidence to this hub's log, subject to back-off.
-    pub(super) fn append_pending_evidence_to_log(&mut self, step: &mut StepContext<'_>) {
+    pub(super) fn request_logging_of_due_evidence(&mut self, step: &mut StepContext<'_>) {
         for frozen in self.frozen.values_mut() {
             if let Some(share) =
                 frozen.unlogged_evidence.take_if(|_| frozen.logging_backoff.try_begin_attempt(step.now))
@@ -136,7 +136,7 @@ impl SyncEngine {
 
         // Apply the limit to our copy of the log, if we have one.
         if let Some(mirror) = self.mirrors.get_mut(&log) {
-            mirror.freeze_at(at);
+            mirror.cancel_work_for_freeze(at);
         }
     }
 
@@ -159,7 +159,7 @@ impl SyncEngine {
         }
 
         for (log, checkpoint) in conflicts {
-            self.start_fork_search(step, log, checkpoint, self.me, None);
+            self.try_start_fork_search(step, log, checkpoint, self.me, None);
         }
     }
 
@@ -167,7 +167,7 @@ impl SyncEngine {
     ///
     /// A log is frozen when its owner has signed two histories. We accept nothing beyond the size `frozen.at`, but
     /// still complete our copy up to there.
-    pub(super) fn fetch_frozen_logs(&mut self, step: &mut StepContext<'_>) {
+    pub(super) fn start_fetches_for_frozen_logs(&mut self, step: &mut StepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
 
         for (log, frozen) in &mut self.frozen {
@@ -187,7 +187,7 @@ impl SyncEngine {
             if peers.is_empty() {
                 return;
             }
-            let Some(peer) = choose_next_peer(frozen, &peers, step) else { continue };
+            let Some(peer) = advance_to_next_peer(frozen, &peers, step) else { continue };
 
             // Pick the root hash that the entries must lead to, and queue the request. Marking the log as busy lets
             // the timer notice if the fetch stalls.
@@ -208,7 +208,7 @@ impl SyncEngine {
 }
 
 /// Chooses whom to ask for a frozen log's entries, taking `peers` in turn. Returns `None` while backing off.
-fn choose_next_peer(frozen: &mut FrozenLogState, peers: &[HubId], step: &StepContext<'_>) -> Option<HubId> {
+fn advance_to_next_peer(frozen: &mut FrozenLogState, peers: &[HubId], step: &StepContext<'_>) -> Option<HubId> {
     let turn = frozen.fetches.checked_rem(peers.len())?;
     let peer = *peers.get(turn)?;
 

@@ -9,16 +9,16 @@ use crate::limits::ANNOUNCEMENTS_QUEUED_MAX;
 use crate::sync::announcement::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
 impl SyncEngine {
-    pub(super) fn handle_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
+    pub(super) fn verify_and_apply_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
         // Read the log id first, to apply the rate limit before any signature is verified.
         let Some(log) = Announcement::peek_log(bytes) else {
             step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Reject });
             step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
             return;
         };
-        if self.admit_announcement(step, from, id, &log) {
+        if self.admit_or_report_ignored(step, from, id, &log) {
             let examined = Announcement::verify(bytes, &self.directory, self.verifier.as_ref());
-            self.handle_verification_result(step, from, id, examined);
+            self.apply_or_refuse_announcement(step, from, id, examined);
         }
     }
 
@@ -30,14 +30,14 @@ impl SyncEngine {
         id: MessageId,
         examined: AnnouncementCheck,
     ) {
-        if self.admit_announcement(step, from, id, &examined.log) {
-            self.handle_verification_result(step, from, id, examined.result);
+        if self.admit_or_report_ignored(step, from, id, &examined.log) {
+            self.apply_or_refuse_announcement(step, from, id, examined.result);
         }
     }
 
     /// Returns whether the log accepts announcements and the neighbour is within its rate limit. If not, reports
     /// `Ignore`.
-    fn admit_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
+    fn admit_or_report_ignored(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
         let admitted = live && !self.is_rejected_or_frozen(log) && self.try_take_neighbour_token(from, *log, step.now);
         if !admitted {
@@ -47,7 +47,7 @@ impl SyncEngine {
     }
 
     /// Tells gossip whether to forward the announcement `id` from peer `from`, and applies it if it is valid.
-    fn handle_verification_result(
+    fn apply_or_refuse_announcement(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -57,7 +57,7 @@ impl SyncEngine {
         let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
 
         match result {
-            Ok(verified) => self.handle_valid_announcement(step, from, id, verified),
+            Ok(verified) => self.report_verdict_and_apply_announcement(step, from, id, verified),
             Err(error) if error.is_invalid_for_anybody() => {
                 step.out.push(report(GossipVerdict::Reject));
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
@@ -71,7 +71,7 @@ impl SyncEngine {
     /// with message `id`: `Accept` forwards it to other peers, and `Ignore` drops it without blaming anybody.
     ///
     /// The peer may only be a relay. The entries belong to the log's owner, and `mirror` is our copy of that log.
-    fn handle_valid_announcement(
+    fn report_verdict_and_apply_announcement(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -112,10 +112,10 @@ impl SyncEngine {
         }
 
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
-        match mirror.append_announcement(announcement) {
+        match mirror.try_append_announcement(announcement) {
             MirrorJoinOutcome::Commit(commit) => {
                 // The entries fit. Act on what they say about other logs, then have the caller store them.
-                self.process_evidence_and_heads(step, &commit);
+                self.investigate_reported_forks_and_heads(step, &commit);
                 step.out.push(SyncEngineOutput::Commit(commit));
 
                 // Announcements that arrived too early may fit now.
@@ -125,7 +125,7 @@ impl SyncEngine {
                 // Fetch what is missing, and keep the announcement until then.
                 mirror.raise_fetch_target(&announcement.checkpoint);
                 queue_announcement(mirror, from, *announcement);
-                self.start_fetch(step, log);
+                self.start_fetch_if_needed(step, log);
             }
 
             MirrorJoinOutcome::Known => {}
@@ -134,7 +134,7 @@ impl SyncEngine {
             MirrorJoinOutcome::Older(checkpoint) => self.reconcile_checkpoint(step, from, log, checkpoint),
             MirrorJoinOutcome::Contradiction(checkpoint) => {
                 // Ask the sender where the histories diverge. `None`: nobody is blamed if they turn out not to.
-                self.start_fork_search(step, log, checkpoint, from, None);
+                self.try_start_fork_search(step, log, checkpoint, from, None);
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::sync::directory::{KnownLog, NoteVerifyError, UnverifiedNote};
 
 impl SyncEngine {
     /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
-    pub(super) fn handle_peer_heads(&mut self, step: &mut StepContext<'_>, from: HubId, heads: &[LogHead]) {
+    pub(super) fn compare_heads_and_request_checkpoints(&mut self, step: &mut StepContext<'_>, from: HubId, heads: &[LogHead]) {
         let mut wanted = Vec::new();
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
@@ -36,9 +36,9 @@ impl SyncEngine {
     }
 
     /// Processes checkpoint notes, stopping at the first invalid one.
-    pub(super) fn handle_notes(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
+    pub(super) fn reconcile_peer_checkpoints(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
         for (log, note) in notes {
-            if let Err(violation) = self.handle_note(step, from, log, &note) {
+            if let Err(violation) = self.verify_and_reconcile_checkpoint(step, from, log, &note) {
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: violation });
                 return;
             }
@@ -50,7 +50,7 @@ impl SyncEngine {
     ///
     /// Hubs exchange these to find out whether they lack entries, or were shown different histories. An error means
     /// that the peer sent a malformed or forged note.
-    fn handle_note(
+    fn verify_and_reconcile_checkpoint(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -130,7 +130,7 @@ impl SyncEngine {
         if let Some(local_root) = step.history.root(&log, head.checkpoint.size) {
             if local_root != head.checkpoint.root {
                 // `None`: no peer is blamed if the search finds no fork.
-                self.start_fork_search(step, log, head, informer, None);
+                self.try_start_fork_search(step, log, head, informer, None);
             }
             return;
         }
@@ -145,6 +145,6 @@ impl SyncEngine {
         if let Some(report) = self.get_or_create_peer_report(informer, log) {
             report.head = Some(head);
         }
-        self.start_fetch(step, log);
+        self.start_fetch_if_needed(step, log);
     }
 }

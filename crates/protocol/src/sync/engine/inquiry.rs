@@ -49,7 +49,7 @@ impl SyncEngine {
     ///
     /// The peer `informer` is asked first, and the peer `accused` is blamed if there turns out to be no fork.
     /// Returns false if the search cannot start yet.
-    pub(super) fn start_fork_search(
+    pub(super) fn try_start_fork_search(
         &mut self,
         step: &mut StepContext<'_>,
         log: LogId,
@@ -87,7 +87,7 @@ impl SyncEngine {
     }
 
     /// Handles a peer's response to a proof request.
-    pub(super) fn handle_inclusion_proof(
+    pub(super) fn advance_fork_search_with_proof(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -113,7 +113,7 @@ impl SyncEngine {
     /// Moves fork searches on to another peer after a timeout or disconnect.
     pub(super) fn retry_stalled_searches(&mut self, step: &mut StepContext<'_>) {
         let mut stalled = Vec::new();
-        for log in self.list_busy_logs() {
+        for log in self.prune_and_list_busy_logs() {
             let search = self.mirrors.get_mut(&log).and_then(|mirror| mirror.fork_search.as_mut());
             let Some(search) = search else { continue };
 
@@ -142,10 +142,10 @@ impl SyncEngine {
 
         // Whenever peers cannot complete the search, fall back to what the local copy alone can prove.
         match search.next_step() {
-            ForkSearchStep::Ask(_) if search.is_timed_out(step.now) => self.prove_fork_locally(step, log, &search),
+            ForkSearchStep::Ask(_) if search.is_timed_out(step.now) => self.prove_fork_or_resume_fetch(step, log, &search),
             ForkSearchStep::Ask(index) => {
                 let Some(to) = choose_peer_to_ask(&search, &self.peers) else {
-                    return self.prove_fork_locally(step, log, &search);
+                    return self.prove_fork_or_resume_fetch(step, log, &search);
                 };
 
                 // Send the request, and keep the search until the answer arrives.
@@ -157,18 +157,18 @@ impl SyncEngine {
             // consistency proof, hence the empty list.
             ForkSearchStep::Found(index, other) => match search.build_fork_point(step.history, &log, index, other) {
                 Some(fork) => self.build_evidence_and_freeze_log(step, log, &search, Vec::new(), Some(fork)),
-                None => self.prove_fork_locally(step, log, &search),
+                None => self.prove_fork_or_resume_fetch(step, log, &search),
             },
             ForkSearchStep::NoFork => {
                 // The histories agree after all. Report the suspected peer, if there is one, and resume copying.
                 report_accused_peer(step, &search);
-                self.start_fetch(step, log);
+                self.start_fetch_if_needed(step, log);
             }
         }
     }
 
     /// Tries to prove the fork from local data alone, which is possible if the other history is not longer.
-    fn prove_fork_locally(&mut self, step: &mut StepContext<'_>, log: LogId, search: &ForkSearch) {
+    fn prove_fork_or_resume_fetch(&mut self, step: &mut StepContext<'_>, log: LogId, search: &ForkSearch) {
         let from = search.other.checkpoint.size;
         let to = search.local.checkpoint.size;
         let transcript = match from == to {
@@ -177,7 +177,7 @@ impl SyncEngine {
         };
         match transcript {
             Some(transcript) => self.build_evidence_and_freeze_log(step, log, search, transcript, None),
-            None => self.start_fetch(step, log),
+            None => self.start_fetch_if_needed(step, log),
         }
     }
 
@@ -210,7 +210,7 @@ impl SyncEngine {
         // same verification as a peer's.
         let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
         if self.would_start_or_tighten_freeze(&share) {
-            self.verify_and_apply_evidence(step, &share);
+            self.verify_evidence_and_freeze_log(step, &share);
             // Count this search towards the back-off of the newly frozen log.
             self.try_spend_search_attempt(step, &log);
         }

@@ -115,7 +115,7 @@ impl Mirror {
     /// changes nothing, and reports how the two differ.
     ///
     /// Histories are compared by their frontier: the few Merkle hashes that summarise all entries up to some size.
-    pub(super) fn append_announcement(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
+    pub(super) fn try_append_announcement(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
         // The announcement covers the entries `first..end`, which must touch the end of our copy.
         let local_size = self.frontier.size();
         let first = announcement.frontier.size();
@@ -198,7 +198,7 @@ impl Mirror {
 
     /// Cancels the work that a freeze at `end` makes pointless. Fetches below that size and any fork search
     /// continue.
-    pub(super) fn freeze_at(&mut self, end: TreeSize) {
+    pub(super) fn cancel_work_for_freeze(&mut self, end: TreeSize) {
         self.queued.clear();
         if self.frontier.size() >= end {
             self.fetch = None;

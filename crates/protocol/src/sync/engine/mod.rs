@@ -133,34 +133,34 @@ impl SyncEngine {
                 self.directory = directory;
                 // Evidence against a log may be waiting for keys that only the new member list has.
                 self.unblock_pending_evidence();
-                self.verify_all_pending_evidence(&mut step);
+                self.verify_and_apply_all_evidence(&mut step);
             }
             SyncEngineInput::PeerUp(hub) => {
                 // Ask a new peer at once how far its copy of each log reaches.
                 self.peers.insert(hub, SyncPeerState { heads_asked: step.now, reports: IndexMap::default() });
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
-            SyncEngineInput::PeerDown(hub) => self.handle_peer_down(&mut step, hub),
+            SyncEngineInput::PeerDown(hub) => self.remove_peer_and_reassign_work(&mut step, hub),
 
             // New log entries that arrive by gossip, either as raw bytes or already checked outside the engine.
-            SyncEngineInput::Announcement { from, id, bytes } => self.handle_announcement(&mut step, from, id, &bytes),
+            SyncEngineInput::Announcement { from, id, bytes } => self.verify_and_apply_announcement(&mut step, from, id, &bytes),
             SyncEngineInput::Examined { from, id, examined } => {
                 self.handle_checked_announcement(&mut step, from, id, *examined)
             }
 
             // What peers report about their copies of the logs: sizes and root hashes (heads), the same with the
             // owner's signature (notes), and Merkle proofs that help to locate a contradiction (paths).
-            SyncEngineInput::Heads { from, heads } => self.handle_peer_heads(&mut step, from, &heads),
-            SyncEngineInput::Notes { from, notes } => self.handle_notes(&mut step, from, notes),
+            SyncEngineInput::Heads { from, heads } => self.compare_heads_and_request_checkpoints(&mut step, from, &heads),
+            SyncEngineInput::Notes { from, notes } => self.reconcile_peer_checkpoints(&mut step, from, notes),
             SyncEngineInput::Path { from, log, index, path } => {
-                self.handle_inclusion_proof(&mut step, from, log, index, path)
+                self.advance_fork_search_with_proof(&mut step, from, log, index, path)
             }
 
             // Answers to our requests for missing entries.
-            SyncEngineInput::Package { from, log, bytes } => self.handle_package(&mut step, from, log, &bytes),
-            SyncEngineInput::FetchEnded { from, log } => self.handle_fetch_end(&mut step, from, log),
+            SyncEngineInput::Package { from, log, bytes } => self.verify_and_commit_package(&mut step, from, log, &bytes),
+            SyncEngineInput::FetchEnded { from, log } => self.finish_or_continue_fetch(&mut step, from, log),
 
-            SyncEngineInput::Tick => self.handle_tick(&mut step),
+            SyncEngineInput::Tick => self.run_periodic_tasks(&mut step),
         }
 
         step.out
@@ -189,25 +189,25 @@ impl SyncEngine {
         self.mirrors.values().map(Mirror::entries_behind_target).sum()
     }
 
-    fn handle_peer_down(&mut self, step: &mut StepContext<'_>, hub: HubId) {
+    fn remove_peer_and_reassign_work(&mut self, step: &mut StepContext<'_>, hub: HubId) {
         self.peers.remove(&hub);
-        for log in self.list_busy_logs() {
+        for log in self.prune_and_list_busy_logs() {
             if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.is_fetching_from(hub)) {
                 mirror.fetch = None;
-                self.start_fetch(step, log);
+                self.start_fetch_if_needed(step, log);
             }
         }
         self.retry_stalled_searches(step);
     }
 
-    fn handle_tick(&mut self, step: &mut StepContext<'_>) {
+    fn run_periodic_tasks(&mut self, step: &mut StepContext<'_>) {
         self.request_due_peer_heads(step);
         self.restart_stalled_fetches(step);
         self.retry_stalled_searches(step);
-        self.verify_all_pending_evidence(step);
+        self.verify_and_apply_all_evidence(step);
         self.search_earlier_fork_points(step);
-        self.fetch_frozen_logs(step);
-        self.append_pending_evidence_to_log(step);
+        self.start_fetches_for_frozen_logs(step);
+        self.request_logging_of_due_evidence(step);
     }
 
     /// Asks for the heads of each peer that was last asked at least [`HEADS_COMPARE_S`] seconds ago.
@@ -222,17 +222,17 @@ impl SyncEngine {
 
     /// Gives each fetch that makes no progress to another peer.
     fn restart_stalled_fetches(&mut self, step: &mut StepContext<'_>) {
-        for log in self.list_busy_logs() {
+        for log in self.prune_and_list_busy_logs() {
             if let Some(peer) = self.mirrors.get(&log).and_then(|mirror| mirror.find_stalled_peer(step.now)) {
                 self.stop_fetching_from(peer, log);
-                self.start_fetch(step, log);
+                self.start_fetch_if_needed(step, log);
             }
         }
     }
 
     /// The logs with a running fetch, fork search or pending evidence. Tracked so that a tick need not scan all mirrors; code that
     /// starts such work must add the log to the set.
-    fn list_busy_logs(&mut self) -> Vec<LogId> {
+    fn prune_and_list_busy_logs(&mut self) -> Vec<LogId> {
         self.busy.retain(|log| self.mirrors.get(log).is_some_and(Mirror::is_busy));
         self.busy.iter().copied().collect()
     }

@@ -15,7 +15,7 @@ use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
 
 impl SyncEngine {
     /// Processes a commit's EVIDENCE and HEADS leaves. Runs before they are stored, so that a crash cannot lose the evidence.
-    pub(super) fn process_evidence_and_heads(&mut self, step: &mut StepContext<'_>, commit: &MirrorCommit) {
+    pub(super) fn investigate_reported_forks_and_heads(&mut self, step: &mut StepContext<'_>, commit: &MirrorCommit) {
         let mut reported_heads = Vec::new();
         let Some(mirror) = self.mirrors.get_mut(&commit.log) else { return };
         for entry in &commit.entries {
@@ -29,7 +29,7 @@ impl SyncEngine {
             }
         }
 
-        self.verify_pending_evidence(step, &commit.log);
+        self.verify_and_apply_pending_evidence(step, &commit.log);
         self.request_conflicting_checkpoints(step, &commit.log, &select_newest_heads(&reported_heads));
     }
 
@@ -44,17 +44,17 @@ impl SyncEngine {
     }
 
     /// Verifies the pending fork evidence from all logs.
-    pub(super) fn verify_all_pending_evidence(&mut self, step: &mut StepContext<'_>) {
-        for log in self.list_busy_logs() {
+    pub(super) fn verify_and_apply_all_evidence(&mut self, step: &mut StepContext<'_>) {
+        for log in self.prune_and_list_busy_logs() {
             if self.mirrors.get(&log).is_some_and(|mirror| !mirror.pending_evidence.is_empty()) {
-                self.verify_pending_evidence(step, &log);
+                self.verify_and_apply_pending_evidence(step, &log);
             }
         }
     }
 
     /// Verifies the fork evidence that the log `witness` reported about other logs. Evidence that exceeds the rate
     /// limit, or needs a newer roster, stays pending.
-    fn verify_pending_evidence(&mut self, step: &mut StepContext<'_>, witness: &LogId) {
+    fn verify_and_apply_pending_evidence(&mut self, step: &mut StepContext<'_>, witness: &LogId) {
         let Some(mirror) = self.mirrors.get_mut(witness) else { return };
         let pending = std::mem::take(&mut mirror.pending_evidence);
 
@@ -65,7 +65,7 @@ impl SyncEngine {
             }
 
             if !evidence.awaits_roster && self.try_take_evidence_token(witness, step.now) {
-                match self.verify_and_apply_evidence(step, &evidence.share) {
+                match self.verify_evidence_and_freeze_log(step, &evidence.share) {
                     EvidenceOutcome::Final => continue,
                     EvidenceOutcome::AwaitsRoster => evidence.awaits_roster = true,
                 }

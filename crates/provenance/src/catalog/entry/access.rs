@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 
 use super::{
     CatalogEntry, StoredEntry, TABLE_UNITS_MIN, TERMS_ROW, VersionDetails, decode_terms, delete_postings, details_key,
-    encode_terms, has_term, is_in_table, remove_terms, row_key, split_terms,
+    encode_terms, has_term, has_term_table_marker, remove_terms, row_key, split_terms_and_run_id,
 };
 use crate::catalog::postings::posting_key;
 use crate::catalog::term::Term;
@@ -65,7 +65,7 @@ impl Catalog {
     /// # Errors
     /// [`StoreError::DataKeys`] if the data key is lost.
     pub fn set_catalog_entry(&self, object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()> {
-        let (entry, summary) = entry.into_parts(object);
+        let (entry, summary) = entry.into_stored_entry_and_summary(object);
         let _commit = self.db.lock_commit();
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
@@ -81,7 +81,7 @@ impl Catalog {
         }
 
         delete_postings(&mut batch, &key, &entry.terms)?;
-        let entry = entry.put_unit_terms(&mut batch, &key)?.unwrap_or(entry);
+        let entry = entry.store_or_inline_unit_terms(&mut batch, &key)?.unwrap_or(entry);
         StoredEntry { details, ..entry }.put_with_index_rows(&mut batch, &key);
         batch.commit_unsynced()
     }
@@ -98,14 +98,14 @@ impl Catalog {
             let Some(row) = row else { continue };
             let current: ObjectRecord = decode_row(Cf::Object, &row)?;
             if current.data_key == record.data_key {
-                self.merge_terms(&mut batch, key, entry)?;
+                self.merge_and_index_terms(&mut batch, key, entry)?;
             }
         }
         batch.commit_unsynced()
     }
 
     /// Indexes the terms of `entry` that the stored version lacks, and adds them to its row of terms.
-    fn merge_terms(&self, batch: &mut Batch<'_>, key: &Key, entry: &CatalogEntry) -> Result<()> {
+    fn merge_and_index_terms(&self, batch: &mut Batch<'_>, key: &Key, entry: &CatalogEntry) -> Result<()> {
         let Some(row) = self.db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { return Ok(()) };
         let mut terms = entry.terms.clone();
         remove_terms(&mut terms, &row);
@@ -121,7 +121,7 @@ impl Catalog {
         terms.sort_unstable();
         terms.dedup();
         let mut merged = encode_terms(&terms);
-        if let (_, Some(run_id)) = split_terms(&row) {
+        if let (_, Some(run_id)) = split_terms_and_run_id(&row) {
             merged.extend(run_id);
         }
         batch.put(Cf::Summary, row_key(TERMS_ROW, key), merged);
@@ -140,7 +140,7 @@ impl Catalog {
         record: &mut ObjectRecord,
         entry: Option<CatalogEntry>,
     ) -> Result<StoredEntry> {
-        let (entry, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
+        let (entry, summary) = entry.map(|entry| entry.into_stored_entry_and_summary(&record.object)).unzip();
         let plain =
             Zeroizing::new(codec::encode(&VersionDetails { summary, ..VersionDetails::take_from_record(record) }));
         let details = self.keys.data_keys()?.encrypt_attached_secret(key, &details_context(&record.object), &plain)?;
@@ -180,7 +180,7 @@ impl Catalog {
 
     fn may_match_all_groups(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
         for terms in groups.iter().filter(|terms| !terms.iter().any(|term| has_term(row, *term))) {
-            if !is_in_table(row) || self.find_table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
+            if !has_term_table_marker(row) || self.find_table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
                 return Ok(false);
             }
         }
@@ -198,7 +198,7 @@ impl Catalog {
         positions.retain(|position| (*position as u64) < record.units);
         // A repair leaves an incomplete table in place, and makes the version unindexed.
         let row = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
-        Ok(row.is_some_and(|row| is_in_table(&row)).then_some(positions))
+        Ok(row.is_some_and(|row| has_term_table_marker(&row)).then_some(positions))
     }
 
     fn find_table_positions(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
@@ -207,7 +207,7 @@ impl Catalog {
     }
 
     /// Whether a version was modified at or after a time, or its terms are lost.
-    pub(in crate::catalog) fn is_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
+    pub(in crate::catalog) fn may_be_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
         if record.object.version.0 >= time {
             return Ok(true);
         }

@@ -40,7 +40,7 @@ impl SlotMap {
 }
 
 /// Which slots any of these versions uses, indexed by slot.
-pub(super) fn used_slots(maps: &[SlotMap]) -> Vec<bool> {
+pub(super) fn build_used_slot_mask(maps: &[SlotMap]) -> Vec<bool> {
     let ranges = || maps.iter().flat_map(SlotMap::ranges);
     let mut used = vec![false; ranges().map(|range| range.end as usize).max().unwrap_or(0)];
     for range in ranges() {

@@ -8,7 +8,7 @@ use super::rows::{
     DIRECTORY, INVALID, PAGE, PAGE_PAIRS_MAX, Pair, SLOT_MAP, TABLE_ROW, UnitTerms, decode_page, encode_page,
     kind_prefix, page_key, parse_page_key, segment_prefix, slot_map_key, table_prefix,
 };
-use super::slot_map::{SlotMap, find_free_slots, used_slots};
+use super::slot_map::{SlotMap, find_free_slots, build_used_slot_mask};
 use crate::catalog::postings::posting_key;
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
@@ -38,7 +38,7 @@ pub(crate) fn try_insert_version(batch: &mut Batch<'_>, object: &Key, terms: &Un
     let stored = table.decode_pairs()?;
 
     // Unchanged units keep their slots from the previous version where possible. Only the others add pairs.
-    let used = used_slots(&maps);
+    let used = build_used_slot_mask(&maps);
     let slots = assign_slots(terms, maps.last(), &stored, &used);
     let added = list_new_pairs(terms, &slots, &used);
 
@@ -53,14 +53,14 @@ pub(crate) fn try_insert_version(batch: &mut Batch<'_>, object: &Key, terms: &Un
     let new_terms = list_new_terms(&added, &stored);
 
     // Write the new pairs (one segment) first, so that their memory is freed before the index rows fill the batch.
-    table.add_segment(batch, added)?;
+    table.add_and_merge_segment(batch, added)?;
     for term in new_terms {
         batch.put(Cf::Index, posting_key(term, object.as_ref()), []);
     }
 
     // The slot map says which slots make up this version.
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
-    table.finish(batch);
+    table.write_directory_and_release(batch);
     Ok(true)
 }
 
@@ -90,7 +90,7 @@ fn assign_slots(terms: &UnitTerms, base: Option<&SlotMap>, stored: &[Pair], used
     let new = compute_fingerprints(&terms.pairs);
     let free = find_free_slots(used, new.len());
     if let Some(base) = base {
-        let slots = reuse_slots(base, &compute_fingerprints(stored), &new, free);
+        let slots = reuse_or_allocate_slots(base, &compute_fingerprints(stored), &new, free);
         let is_compact = SlotMap::new(0, &slots).stretches.len() * STRETCH_LENGTH_MIN <= slots.len();
         if is_compact {
             return slots;
@@ -118,7 +118,7 @@ pub(crate) fn remove_version_and_unused_pairs(
     }
 
     table.delete(batch, &slot_map_key(object));
-    let used = used_slots(&table.decode_slot_maps()?);
+    let used = build_used_slot_mask(&table.decode_slot_maps()?);
     for key in table.keys_with_prefix(kind_prefix(object, PAGE)) {
         let dropped = table.prune_page(batch, &key, &used)?;
         unused.extend(dropped.iter().map(|(term, _)| *term));
@@ -126,7 +126,7 @@ pub(crate) fn remove_version_and_unused_pairs(
 
     unused.sort_unstable();
     retain_terms_without_pairs(unused, &table.decode_pairs()?);
-    table.finish(batch);
+    table.write_directory_and_release(batch);
     Ok(())
 }
 
@@ -170,7 +170,7 @@ fn compute_fingerprints(pairs: &[Pair]) -> Vec<u64> {
 }
 
 /// Gives each new fingerprint a slot of `base` that has the same one, or else the next free slot.
-fn reuse_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Vec<u32> {
+fn reuse_or_allocate_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Vec<u32> {
     let fingerprint_of = |slot: u32| stored.get(slot as usize).copied().unwrap_or(0);
     let old = Vec::from_iter(base.ranges().flatten().map(|slot| (fingerprint_of(slot), slot)));
 
@@ -226,9 +226,9 @@ impl<'k> Table<'k> {
         batch.term_tables.insert(table_prefix(self.object), self.rows);
     }
 
-    fn finish(mut self, batch: &mut Batch<'_>) {
+    fn write_directory_and_release(mut self, batch: &mut Batch<'_>) {
         let key = kind_prefix(self.object, DIRECTORY);
-        let segments = self.segments();
+        let segments = self.list_segment_numbers();
         if segments.is_empty() {
             self.delete(batch, &key);
         } else {
@@ -251,7 +251,7 @@ impl<'k> Table<'k> {
         self.rows_with_prefix(kind_prefix(self.object, SLOT_MAP)).map(|(_, row)| decode_row(Cf::Summary, row)).collect()
     }
 
-    fn segments(&self) -> Vec<u64> {
+    fn list_segment_numbers(&self) -> Vec<u64> {
         let mut segments = Vec::from_iter(self.rows.keys().filter_map(|key| Some(parse_page_key(key)?.1)));
         segments.dedup();
         segments
@@ -268,8 +268,8 @@ impl<'k> Table<'k> {
         Ok(pairs)
     }
 
-    fn add_segment(&mut self, batch: &mut Batch<'_>, mut pairs: Vec<Pair>) -> Result<()> {
-        let segments = self.segments();
+    fn add_and_merge_segment(&mut self, batch: &mut Batch<'_>, mut pairs: Vec<Pair>) -> Result<()> {
+        let segments = self.list_segment_numbers();
         for segment in segments.iter().rev() {
             let keys = self.keys_with_prefix(segment_prefix(self.object, *segment));
             if keys.len() >= SEGMENT_RATIO * pairs.len().div_ceil(PAGE_PAIRS_MAX) {

@@ -38,7 +38,7 @@ pub(super) fn log_in_and_test_keys(config: &Pkcs11Config, pin: Pin) -> Vec<Token
     };
     let mut checks = vec![TokenCheck::ok("login", "accepted")];
 
-    if let Some(name) = find_occupied_slot(&store, &names) {
+    if let Some(name) = find_key_with_occupied_slot(&store, &names) {
         let finding = format!("the slot for `{}` is not empty", name.as_str());
         checks.push(TokenCheck::fail("key slots", finding, "give it a free slot in `key_ids`"));
         return checks;
@@ -50,10 +50,10 @@ pub(super) fn log_in_and_test_keys(config: &Pkcs11Config, pin: Pin) -> Vec<Token
 }
 
 /// Finds a test key whose fixed slot may be in use. A key there has no name, so the card's owner may need it.
-fn find_occupied_slot<'n>(store: &Pkcs11KeyStore, names: &'n TestKeyNames) -> Option<&'n KeyName> {
+fn find_key_with_occupied_slot<'n>(store: &Pkcs11KeyStore, names: &'n TestKeyNames) -> Option<&'n KeyName> {
     let mut in_fixed_slots = names.all().into_iter().filter(|name| store.profile.key_ids.contains_key(name.as_str()));
     in_fixed_slots
-        .find(|name| !matches!(store.token.run_with_recovery_and_backoff(|call| call.has_key_object(name)), Ok(false)))
+        .find(|name| !matches!(store.token.run_and_record_health(|call| call.has_key_object(name)), Ok(false)))
 }
 
 /// Adds a test of each kind of key to `checks`. Fails only if the test keys cannot be destroyed.
@@ -138,7 +138,7 @@ fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<
         store.generate_p384(name).map_err(|_| first_error)?;
     }
 
-    let encoding = store.token.run_with_recovery_and_backoff(|call| call.point_encoding(name))?;
+    let encoding = store.token.run_and_record_health(|call| call.detect_point_encoding(name))?;
     let rate = measure_signing_rate(|| store.sign_p384(name, MESSAGE).map(drop))?;
     Ok((encoding, rate))
 }
@@ -149,7 +149,7 @@ fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<
 /// Tokens have quirks, which a profile describes. The test changes `store.profile` until the token accepts it, and
 /// warns if the operator has to configure such a change.
 fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
-    match generate_wrapping_with_retry(store, name) {
+    match generate_wrapping_adjusting_profile(store, name) {
         Ok(()) => {}
 
         // Some tokens cannot generate such keys. Test those made with the vendor's tool instead.
@@ -159,7 +159,7 @@ fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck 
 
     // Tokens differ in who supplies the AES-GCM nonce. Try the modes until a round trip works.
     let configured_nonce = store.profile.gcm_nonce;
-    let finding = match find_working_nonce_mode(store, name) {
+    let finding = match switch_to_working_nonce_mode(store, name) {
         Ok(method) => format!("generated, not extractable; wrapping uses {method}"),
         Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), suggest_remedy(&error)),
     };
@@ -191,7 +191,7 @@ const fn suggest_nonce_setting(mode: GcmNonce) -> &'static str {
 }
 
 /// Generates a wrapping key. If that fails, tries again with a profile that omits CKA_WRAP and CKA_UNWRAP.
-fn generate_wrapping_with_retry(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
+fn generate_wrapping_adjusting_profile(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
     let Err(first_error) = store.generate_wrapping(name) else { return Ok(()) };
 
     store.profile.omit.extend([OptionalAttribute::Wrap, OptionalAttribute::Unwrap]);
@@ -200,9 +200,9 @@ fn generate_wrapping_with_retry(store: &mut Pkcs11KeyStore, name: &KeyName) -> R
 }
 
 /// Tries the profile's nonce mode and then the others. Leaves the one that works in the profile, and returns the method.
-fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+fn switch_to_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
     let configured_mode = store.profile.gcm_nonce;
-    let first_error = match wrap_and_unwrap(store, name) {
+    let first_error = match test_wrapping_round_trip(store, name) {
         Ok(method) => return Ok(method),
         Err(error) => error,
     };
@@ -212,7 +212,7 @@ fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result
             continue;
         }
         store.profile.gcm_nonce = mode;
-        if let Ok(method) = wrap_and_unwrap(store, name) {
+        if let Ok(method) = test_wrapping_round_trip(store, name) {
             return Ok(method);
         }
     }
@@ -221,7 +221,7 @@ fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result
 
 /// Tests the keys that the vendor's tool has to make on a token that cannot generate them.
 fn test_vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> TokenCheck {
-    let test = |name: &str| wrap_and_unwrap(store, &KeyName::new(name)?);
+    let test = |name: &str| test_wrapping_round_trip(store, &KeyName::new(name)?);
     match test(WRAP).and_then(|_| test(SOFTWARE_KEYS)) {
         Ok(method) => {
             TokenCheck::ok(WRAPPING_KEYS, format!("made by the vendor's tool, not extractable; wrapping uses {method}"))
@@ -235,7 +235,7 @@ fn test_vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> Toke
 }
 
 /// Wraps and unwraps a test secret, and returns the method.
-fn wrap_and_unwrap(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+fn test_wrapping_round_trip(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
     let wrapped = store.wrap(name, MESSAGE, &[7; 32])?;
     store.unwrap(name, MESSAGE, &wrapped).map(|_| wrapping_method(&wrapped))
 }

@@ -22,20 +22,20 @@ pub(super) fn run_checks(
     slot: Slot,
     profile: &DeviceProfile,
 ) -> Result<Vec<TokenCheck>, Error> {
-    let mut checks = vec![check_module(guard, profile)?];
+    let mut checks = vec![check_module_is_tested(guard, profile)?];
 
     // A failed query becomes a finding of its own, so that the remaining checks still run.
     match guard.pkcs11().get_token_info(slot) {
         Ok(token) if token.token_initialized() => {
             checks.extend([
-                describe_token_identity(slot, &token),
+                check_token_initialised_and_writable(slot, &token),
                 check_unattended_login_possible(&token),
                 check_session_limit(&token, profile),
             ]);
         }
         Ok(token) => {
             // Stop here: some modules list no algorithms for an uninitialised token, so further findings would mislead.
-            checks.push(describe_token_identity(slot, &token));
+            checks.push(check_token_initialised_and_writable(slot, &token));
             return Ok(checks);
         }
         Err(error) => checks.push(failed_call_to_check("token", "C_GetTokenInfo", slot, &error)),
@@ -65,7 +65,7 @@ fn failed_call_to_check(check: &'static str, function: &str, slot: Slot, error: 
     TokenCheck::fail(check, finding, "check the device's own log, or try a newer version of its module")
 }
 
-fn check_module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
+fn check_module_is_tested(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
     let library = entered.pkcs11().get_library_info()?;
     let finding = format!(
         "{} {} {}, PKCS#11 {}; profile `{}`",
@@ -87,7 +87,7 @@ fn check_module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<To
     })
 }
 
-fn describe_token_identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
+fn check_token_initialised_and_writable(slot: Slot, token: &TokenInfo) -> TokenCheck {
     let finding = format!(
         "`{}`, {} {}, serial {}, in slot {}",
         token.label().trim(),
@@ -157,7 +157,7 @@ fn check_p384_support(entered: &ModuleGuard<'_>, slot: Slot, listed: &[Mechanism
     const NEEDED: [(MechanismType, &str); 2] =
         [(MechanismType::ECC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN"), (MechanismType::ECDSA, "CKM_ECDSA")];
     const OTHER_DEVICE: &str = "TLS, log and officer keys require P-384: use another device or firmware";
-    if let Some(missing) = list_missing_mechanisms(listed, &NEEDED) {
+    if let Some(missing) = describe_missing_mechanisms(listed, &NEEDED) {
         return Ok(TokenCheck::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
     }
 
@@ -187,7 +187,7 @@ fn check_wrapping_support(listed: &[MechanismType], profile: &DeviceProfile) -> 
         let remedy = "hubs and officers need AES, or ECDH and a profile with `wrapping_secret`";
         return TokenCheck::warn(
             "wrapping",
-            format!("no {}", list_missing_mechanisms(listed, usable).unwrap_or_default()),
+            format!("no {}", describe_missing_mechanisms(listed, usable).unwrap_or_default()),
             remedy,
         );
     }
@@ -205,7 +205,7 @@ fn check_ml_dsa_support(abilities: TokenCapabilities) -> TokenCheck {
     )
 }
 
-fn list_missing_mechanisms(listed: &[MechanismType], needed: &[(MechanismType, &str)]) -> Option<String> {
+fn describe_missing_mechanisms(listed: &[MechanismType], needed: &[(MechanismType, &str)]) -> Option<String> {
     let missing: Vec<_> =
         needed.iter().filter(|(mechanism, _)| !listed.contains(mechanism)).map(|(_, name)| *name).collect();
     (!missing.is_empty()).then(|| missing.join(", no "))

@@ -97,9 +97,9 @@ async fn events_that_cannot_be_pulled_hold_up_no_push() {
     bench.publish(&event(1, "tlp:green")).await;
     let misp = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).misp;
     let stop = CancellationToken::new();
-    let running = cresset_tasks::spawn(misp.clone().run(stop.clone()));
+    let running = cresset_tasks::spawn(misp.clone().run_background_work(stop.clone()));
     let pushed = async {
-        while misp.targets()[0].failing_since.is_none() || bench.content().taken.is_empty() {
+        while misp.connector_statuses()[0].failing_since.is_none() || bench.content().taken.is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -107,7 +107,7 @@ async fn events_that_cannot_be_pulled_hold_up_no_push() {
     stop.cancel();
     running.await.unwrap();
     assert_eq!(bench.content().taken[0]["Event"]["uuid"], uuid(1));
-    assert!(misp.targets()[0].error.as_ref().unwrap().message.contains("500"));
+    assert!(misp.connector_statuses()[0].error.as_ref().unwrap().message.contains("500"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +118,7 @@ async fn an_event_without_room_shows_in_the_health_and_is_listed_again() {
     let storage = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
     let entry = SyncEntry::new(1_790_000_000, SyncOutcome::Unchanged, "");
     let entries = known.iter().map(|event| (ObjectUuid::parse_hyphenated(event).unwrap(), entry.clone())).collect();
-    SyncState::open(SyncState::store_for_connector(&storage, "national"), "national")
+    SyncState::open(SyncState::open_connector_store(&storage, "national"), "national")
         .unwrap()
         .record_outcomes(entries)
         .unwrap();

@@ -90,7 +90,7 @@ async fn what_was_given_without_reading_back_is_checked_once() {
     let marks = Some(connector::SyncProgress { was_pushed: true, view, ..connector::SyncProgress::default() });
     let given =
         connector::SyncEntry { marks, ..connector::SyncEntry::new(1_790_000_000, connector::SyncOutcome::Pushed, "") };
-    let stored = SyncState::store_for_connector(&storage, "national");
+    let stored = SyncState::open_connector_store(&storage, "national");
     SyncState::open(stored, "national").unwrap().record_outcomes(vec![(event, given)]).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
     assert!(bench.content().events[&uuid(1)].contains("a.example.org"));

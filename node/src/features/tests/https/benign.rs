@@ -29,7 +29,7 @@ async fn listed(bench: &Bench, key: &str) -> Vec<String> {
 
 fn change(node: &TestNode, order: BenignChange, value: &str, expires_in_s: Option<u64>) {
     let order = BenignRequest { order, values: vec![value.to_owned()], reason: "a test".into(), expires_in_s };
-    node.node.control.benign.apply_change(OPERATOR, order).unwrap();
+    node.node.control.benign.apply_and_record_change(OPERATOR, order).unwrap();
 }
 
 fn import(node: &TestNode, entries: &[&str]) {
@@ -99,9 +99,9 @@ async fn entries_and_lists_survive_a_restart_and_a_bad_order_changes_nothing() {
     for (order, value) in [(BenignChange::Add, "no value"), (BenignChange::Remove, "absent.example")] {
         let values = vec!["bank.example".to_owned(), value.to_owned()];
         let order = BenignRequest { order, values, reason: "another".into(), expires_in_s: None };
-        assert!(node.node.control.benign.apply_change(OPERATOR, order).is_err(), "{value}");
+        assert!(node.node.control.benign.apply_and_record_change(OPERATOR, order).is_err(), "{value}");
     }
-    let generation = node.node.services.publisher.benign().current_guard().generation();
+    let generation = node.node.services.publisher.benign().get_or_rebuild_guard().generation();
 
     let node = node.restart().await;
     let benign = node.node.services.publisher.benign();
@@ -111,7 +111,7 @@ async fn entries_and_lists_survive_a_restart_and_a_bad_order_changes_nothing() {
         facts,
         [(BenignEntryKind::Benign, "bank.example", "a test"), (BenignEntryKind::WarningList, "Partners", "a test")]
     );
-    assert_eq!(benign.current_guard().generation(), generation);
+    assert_eq!(benign.get_or_rebuild_guard().generation(), generation);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +136,7 @@ async fn each_cause_of_a_missing_value_is_explained() {
     let explain = |value: &str, min_score: u8| -> BlockListExplanation {
         let order =
             BlockListExplainRequest { values: vec![value.to_owned()], min_score, ..BlockListExplainRequest::default() };
-        listing.explain(order).unwrap().explanations.remove(0)
+        listing.explain_listing_of_values(order).unwrap().explanations.remove(0)
     };
     for (value, min_score, is_listed, reason) in [
         ("bad.example", 0, true, "score "),

@@ -122,7 +122,7 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     let titles = |term: SearchTerm| -> Vec<String> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         let title = |it: cresset_hub::access::VisibleObject| {
-            reader.describe(&it.handle, &it.grant).unwrap().title.unwrap().to_owned()
+            reader.describe_and_log_red_read(&it.handle, &it.grant).unwrap().title.unwrap().to_owned()
         };
         reader.list(&query).map(|listed| title(listed.unwrap())).collect()
     };

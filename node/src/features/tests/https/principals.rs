@@ -41,7 +41,7 @@ async fn an_administrator_looks_after_colleagues_and_nobody_else() {
     assert_eq!(bench.status(&key, "/users/view/me").await, StatusCode::OK);
     // A sharing group that the administrator is not in.
     let senior_id = AccountId::parse(&only(&senior).id).unwrap();
-    bench.accounts.change(&senior_id, |account| account.groups.extend([GroupId([7; 16])])).unwrap();
+    bench.accounts.update_account(&senior_id, |account| account.groups.extend([GroupId([7; 16])])).unwrap();
     let listed = bench.told(&administrator, "GET", "/accounts", Value::Null).await.unwrap();
     assert_eq!(listed.accounts.len(), 3, "{listed:?}");
     assert!(listed.accounts.iter().all(|account| account.groups.is_empty()), "{listed:?}");

@@ -26,7 +26,7 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
     let (end, ended) = mpsc::channel::<()>();
     let caller = Caller::new(account(&bench), permits.clone().acquire_owned().await.ok());
     let features = bench.features(&GatewayConfig::default());
-    let read = features.misp.event_service().read_as_caller(caller, OutputTarget::INTERACTIVE, move |_| {
+    let read = features.misp.event_service().run_as_caller(caller, OutputTarget::INTERACTIVE, move |_| {
         begin.send(()).unwrap();
         ended.recv().unwrap();
     });

@@ -58,14 +58,14 @@ impl Peer {
     async fn sync(&mut self, bench: &Bench) -> Value {
         let listed: Vec<(String, u64)> = if self.reads_feed {
             let manifest = self.get(bench, "GET", "/feed/manifest.json", Value::Null).await;
-            manifest.as_object().unwrap().iter().map(|(uuid, line)| (uuid.clone(), misp::saved_at(line))).collect()
+            manifest.as_object().unwrap().iter().map(|(uuid, line)| (uuid.clone(), misp::parse_saved_timestamp(line))).collect()
         } else {
             let index = self.get(bench, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
-            let line = |line: &Value| (line["uuid"].as_str().unwrap().to_owned(), misp::saved_at(line));
+            let line = |line: &Value| (line["uuid"].as_str().unwrap().to_owned(), misp::parse_saved_timestamp(line));
             index.as_array().unwrap().iter().map(line).collect()
         };
         for (uuid, saved) in listed {
-            if self.events.get(&uuid).is_some_and(|held| misp::saved_at(held) >= saved) {
+            if self.events.get(&uuid).is_some_and(|held| misp::parse_saved_timestamp(held) >= saved) {
                 continue;
             }
             let target =
@@ -79,7 +79,7 @@ impl Peer {
             assert_eq!(event["uuid"], uuid);
             match self.events.get_mut(&uuid) {
                 Some(held) => assert!(misp::apply_edit(held, &event, Role::Sync)),
-                None => drop(self.events.insert(uuid, misp::add_event(event, Role::Sync).unwrap())),
+                None => drop(self.events.insert(uuid, misp::validate_and_sanitise_event(event, Role::Sync).unwrap())),
             }
         }
         assert!(self.events.len() <= 1);
@@ -340,7 +340,7 @@ async fn a_new_sighting_reaches_a_reader_of_the_feed() {
     let mut peer = Peer::new(&bench, AccountKind::Organisation, true);
     peer.sync(&bench).await;
     peer.get(&bench, "POST", "/sightings/add", json!({ "uuid": uuid(0), "source": "our sensor" })).await;
-    assert_eq!(misp::saved_at(&peer.sync(&bench).await), FIRST + 1);
+    assert_eq!(misp::parse_saved_timestamp(&peer.sync(&bench).await), FIRST + 1);
     let file = peer.get(&bench, "GET", &format!("/feed/{EVENT}.json"), Value::Null).await;
     assert_eq!((&file["Sighting"][0]["attribute_uuid"], &file["Sighting"][0]["source"]), (&json!(uuid(0)), &json!("")));
 }

@@ -405,7 +405,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
     let writer = bench.account(AccountKind::Person, &["publishes"]);
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let uuid = bench.known()[0].contribution.event;
-    let owner = || node.services.catalog.owner(&uuid).unwrap();
+    let owner = || node.services.catalog.find_owner(&uuid).unwrap();
     let registered = owner();
     // Release 0.2.0 wrote neither row.
     for row in [&format!("submission-owner/{DRAFT}"), "misp/owners-registered"] {

@@ -66,8 +66,8 @@ struct BridgedScenario<'a> {
 /// bridges, the hubs that exchange files. After each restriction in the west, a northern hub must serve the same as
 /// a western one. Runs `only` some parts, or all if that is empty. `partner` may hold another release's programs
 /// for the north.
-pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
+pub(crate) fn run_bridged_restrictions_scenario(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
+    let programs = Programs::locate_without_token()?;
     let partner = partner.map(Programs::from_directory).transpose()?;
     let west = consortium::create_topology(directory, "west", &["AT", "LU", "EE"])?;
     let north = consortium::create_topology(directory, "north", &["FI", "SE"])?;
@@ -77,8 +77,8 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
     let mut scenario = story.run_step("Create two consortia with a bridge", || {
         let mut scenario = BridgedScenario {
             directory,
-            west: Consortium::start("west", &programs, &west)?,
-            north: Consortium::start("north", partner.as_ref().unwrap_or(&programs), &north)?,
+            west: Consortium::create_and_start("west", &programs, &west)?,
+            north: Consortium::create_and_start("north", partner.as_ref().unwrap_or(&programs), &north)?,
 
             // An extra receiver, through which the test looks inside transfer files.
             tap: InspectingReceiver::create(directory, "tap")?,
@@ -123,15 +123,15 @@ impl BridgedScenario<'_> {
 
     fn run_part(&mut self, part: BridgedScenarioPart) -> Result<()> {
         match part {
-            BridgedScenarioPart::Withdrawal => self.check_withdrawals_cross(),
-            BridgedScenarioPart::Correction => self.check_corrections_cross(),
-            BridgedScenarioPart::Messages => self.check_false_positive_warnings(),
-            BridgedScenarioPart::Suspension => self.check_officer_suspension(),
-            BridgedScenarioPart::Quorum => self.check_quorum_suspension(),
-            BridgedScenarioPart::Compromise => self.check_ignored_suspension(),
-            BridgedScenarioPart::Resend => self.check_resend_of_suspended_origin(),
-            BridgedScenarioPart::Restore => self.check_restored_bridge(),
-            BridgedScenarioPart::Erasure => self.check_erased_value_never_crosses(),
+            BridgedScenarioPart::Withdrawal => self.test_withdrawals_cross(),
+            BridgedScenarioPart::Correction => self.test_corrections_cross(),
+            BridgedScenarioPart::Messages => self.test_false_positive_warnings(),
+            BridgedScenarioPart::Suspension => self.test_officer_suspension(),
+            BridgedScenarioPart::Quorum => self.test_quorum_suspension(),
+            BridgedScenarioPart::Compromise => self.test_ignored_suspension(),
+            BridgedScenarioPart::Resend => self.test_resend_of_suspended_origin(),
+            BridgedScenarioPart::Restore => self.test_restored_bridge_forwards_withdrawals(),
+            BridgedScenarioPart::Erasure => self.test_erased_value_never_crosses(),
         }
     }
 
@@ -143,20 +143,20 @@ impl BridgedScenario<'_> {
     }
 
     /// Publishes TLP:GREEN events in one command, and returns their UUIDs.
-    fn publish_all(&mut self, hub: Hub<'_>, events: &[Value]) -> Result<Vec<String>> {
+    fn publish_and_track_events(&mut self, hub: Hub<'_>, events: &[Value]) -> Result<Vec<String>> {
         hub.publish(&self.write_events(events)?, &["--lane", "urgent"])?;
         let uuids = Vec::from_iter(events.iter().filter_map(|event| Some(event["Event"]["uuid"].as_str()?.to_owned())));
         self.events.extend(uuids.clone());
         Ok(uuids)
     }
 
-    fn publish(&mut self, hub: Hub<'_>, name: &str) -> Result<String> {
-        self.publish_all(hub, &[fixture::small(name).1])?.pop().context("the event has no UUID")
+    fn publish_small_event(&mut self, hub: Hub<'_>, name: &str) -> Result<String> {
+        self.publish_and_track_events(hub, &[fixture::small(name).1])?.pop().context("the event has no UUID")
     }
 
     /// Publishes an event at a hub of the west, and waits until the near and the far hub serve it.
     fn publish_across_bridge(&mut self, hub: usize, name: &str) -> Result<String> {
-        let uuid = self.publish(self.west.hub(hub), name)?;
+        let uuid = self.publish_small_event(self.west.hub(hub), name)?;
         self.west.wait_for_object(NEAR, &uuid)?;
         self.north.wait_for_object(MEMBER, &uuid)?;
         Ok(uuid)
@@ -164,7 +164,7 @@ impl BridgedScenario<'_> {
 
     /// Waits until the far hub serves the same versions of the events as the near one does within the ceiling.
     fn wait_until_sides_agree(&mut self) -> Result<()> {
-        self.west.network.wait_until_equal()?;
+        self.west.network.wait_until_synchronised()?;
         let served = |hub: Hub<'_>, only_green: bool| -> Result<BTreeMap<String, u64>> {
             let list: Value = hub.run_json(&["list", "--limit", "1000"])?;
             let objects = list["objects"].as_array().context("no list of objects")?.iter();

@@ -14,10 +14,10 @@ use crate::{disk, fixture};
 const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "legal-order"];
 
 impl BridgedScenario<'_> {
-    pub(super) fn check_withdrawals_cross(&mut self) -> Result<()> {
+    pub(super) fn test_withdrawals_cross(&mut self) -> Result<()> {
         let owner = self.west.hub(MEMBER);
-        let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(class).1))?;
-        let northern = self.publish(self.north.hub(MEMBER), "northern")?;
+        let uuids = self.publish_and_track_events(owner, &CLASSES.map(|class| fixture::small(class).1))?;
+        let northern = self.publish_small_event(self.north.hub(MEMBER), "northern")?;
         self.publish_across_bridge(MEMBER, "stays")?;
         self.west.wait_for_object(NEAR, &northern)?;
         self.wait_until_sides_agree()?;
@@ -29,7 +29,7 @@ impl BridgedScenario<'_> {
     }
 
     /// Rectifies one mailbox and erases another, and checks that the far hub gets the corrected version each time.
-    pub(super) fn check_corrections_cross(&mut self) -> Result<()> {
+    pub(super) fn test_corrections_cross(&mut self) -> Result<()> {
         let wrong = "wrnog@post.example";
         let right = "right@post.example";
         let erased = "gone@post.example";
@@ -37,13 +37,13 @@ impl BridgedScenario<'_> {
 
         let owner = self.west.hub(MEMBER);
         let events = [1, 2, 3].map(|n| build_event_with_mailboxes(&format!("corrected {n}"), &[wrong, erased, kept]));
-        let uuids = self.publish_all(owner, &events)?;
+        let uuids = self.publish_and_track_events(owner, &events)?;
         self.wait_until_sides_agree()?;
 
         let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
         let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
         for (command, gone) in [(rectify, wrong), (erase, erased)] {
-            self.run_correction(command, &uuids)?;
+            self.run_correction_with_releases_stopped(command, &uuids)?;
             for uuid in &uuids {
                 let far = self.north.wait_for_object(MEMBER, uuid)?.native.to_string();
                 ensure!(far.contains(right) && far.contains(kept) && !far.contains(gone), "the far hub serves {far}");
@@ -53,14 +53,14 @@ impl BridgedScenario<'_> {
     }
 
     /// Runs a correcting command with releases stopped, so that the withdrawals cross before the corrected versions.
-    fn run_correction(&mut self, command: &[&str], uuids: &[String]) -> Result<()> {
+    fn run_correction_with_releases_stopped(&mut self, command: &[&str], uuids: &[String]) -> Result<()> {
         self.stop_releases()?;
         self.west.hub(MEMBER).run_text(command)?;
         uuids.iter().try_for_each(|uuid| self.north.wait_for_withdrawal(uuid))?;
         self.start_releases()
     }
 
-    pub(super) fn check_false_positive_warnings(&mut self) -> Result<()> {
+    pub(super) fn test_false_positive_warnings(&mut self) -> Result<()> {
         let uuid = self.publish_across_bridge(MEMBER, "disputed")?;
         let reporters = [
             (self.north.hub(MEMBER), Some("cannot reach the object's author")),
@@ -83,27 +83,27 @@ impl BridgedScenario<'_> {
 
     /// Restores the bridge from an old backup, and checks that it still withdraws events that it sent after that
     /// backup.
-    pub(super) fn check_restored_bridge(&mut self) -> Result<()> {
+    pub(super) fn test_restored_bridge_forwards_withdrawals(&mut self) -> Result<()> {
         let owner = self.west.hub(MEMBER);
         let bridge = self.west.hub(BRIDGE);
         let backup = self.directory.join("backup");
         bridge.backup(&backup)?;
 
         // The backup has no record that these events crossed.
-        let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
+        let uuids = self.publish_and_track_events(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
         let (relabelled, event) = fixture::small("relabelled");
-        self.publish_all(owner, std::slice::from_ref(&event))?;
+        self.publish_and_track_events(owner, std::slice::from_ref(&event))?;
         let unchanged = self.publish_across_bridge(MEMBER, "unchanged")?;
         self.wait_until_sides_agree()?;
 
         // While the bridge is down, the owner withdraws some, and raises one above the bridge's TLP ceiling.
-        self.west.network.wait_until_equal()?;
-        self.west.network.stop(BRIDGE)?;
-        self.restrict_at_owner(&uuids, &event)?;
+        self.west.network.wait_until_synchronised()?;
+        self.west.network.stop_hub(BRIDGE)?;
+        self.withdraw_and_relabel_events(&uuids, &event)?;
         self.restore_bridge(&backup)?;
 
         self.check_restrictions_crossed(&uuids, &relabelled, &unchanged)?;
-        let status = consortium::outgoing_status(bridge, "north")?;
+        let status = consortium::fetch_outgoing_transfer_status(bridge, "north")?;
         ensure!(status["restored"].is_u64(), "the status does not show the restore");
         Ok(())
     }
@@ -119,7 +119,7 @@ impl BridgedScenario<'_> {
     }
 
     /// Withdraws one of `uuids` in each class, and raises `event` to TLP:AMBER.
-    fn restrict_at_owner(&self, uuids: &[String], event: &Value) -> Result<()> {
+    fn withdraw_and_relabel_events(&self, uuids: &[String], event: &Value) -> Result<()> {
         let owner = self.west.hub(MEMBER);
         for (uuid, class) in uuids.iter().zip(CLASSES) {
             withdraw(owner, uuid, class, "exercise")?;
@@ -134,7 +134,7 @@ impl BridgedScenario<'_> {
     /// Replaces the data of the stopped bridge by `backup`, and starts it.
     fn restore_bridge(&mut self, backup: &Path) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
-        disk::remove(&bridge.site.data_directory())?;
+        disk::remove_directory(&bridge.site.data_directory())?;
         bridge.run_text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
         bridge.recover()?;
         self.west.network.start_stopped_hub(BRIDGE)?;
@@ -142,19 +142,19 @@ impl BridgedScenario<'_> {
     }
 
     /// Erases a mailbox at the bridge, and checks that later events with it cross without it.
-    pub(super) fn check_erased_value_never_crosses(&mut self) -> Result<()> {
+    pub(super) fn test_erased_value_never_crosses(&mut self) -> Result<()> {
         const MAILBOX: &str = "kim.sample@post.example";
         let owner = self.west.hub(MEMBER);
 
         // The first event waits at the bridge, so no file at all may have the value.
         self.stop_releases()?;
-        let first = self.publish_all(owner, &[build_event_with_mailboxes("erased", &[MAILBOX])])?;
+        let first = self.publish_and_track_events(owner, &[build_event_with_mailboxes("erased", &[MAILBOX])])?;
         self.west.wait_for_object(BRIDGE, &first[0])?;
         self.west.hub(BRIDGE).run_text(&["subject", "erase", MAILBOX, "--yes"])?;
         self.start_releases()?;
 
         let events = Vec::from_iter((0..100).map(|n| build_event_with_mailboxes(&format!("erased {n}"), &[MAILBOX])));
-        events.chunks(20).try_for_each(|events| self.publish_all(owner, events).map(drop))?;
+        events.chunks(20).try_for_each(|events| self.publish_and_track_events(owner, events).map(drop))?;
         let files = self.wait_for_events_in_files(&events)?;
         ensure!(!files.contains(MAILBOX), "a transfer file has the erased value");
 

@@ -14,7 +14,7 @@ use crate::{fixture, process};
 impl BridgedScenario<'_> {
     /// Suspends the bridge, the hub that passes events from the western consortium to the northern one. Checks that
     /// it sends withdrawals but no events, until it is reinstated.
-    pub(super) fn check_officer_suspension(&mut self) -> Result<()> {
+    pub(super) fn test_officer_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
 
         // Send one event across now, to have something to withdraw later.
@@ -22,15 +22,15 @@ impl BridgedScenario<'_> {
 
         // Stopping releases keeps this event at the bridge until the suspension is in force.
         self.stop_releases()?;
-        let waiting = self.publish(self.west.hub(MEMBER), "waiting at the bridge")?;
+        let waiting = self.publish_small_event(self.west.hub(MEMBER), "waiting at the bridge")?;
         self.west.wait_for_object(BRIDGE, &waiting)?;
 
         // Suspend the bridge, and give it a second event that it must hold back.
-        let statement = suspend_bridge(&self.west, self.directory)?;
+        let statement = sign_bridge_suspension(&self.west, self.directory)?;
         self.west.network.hubs().try_for_each(|hub| hub.import_roster(&statement))?;
         self.start_releases()?;
-        let own = self.publish(bridge, "during the suspension")?;
-        wait_for_paused_transfer(&mut self.west, |hub| consortium::outgoing_status(hub, "north"))?;
+        let own = self.publish_small_event(bridge, "during the suspension")?;
+        wait_for_paused_transfer(&mut self.west, |hub| consortium::fetch_outgoing_transfer_status(hub, "north"))?;
 
         // Withdrawals must still cross. Files are imported in order, so once this one has arrived, a leaked event
         // would have arrived too.
@@ -41,12 +41,12 @@ impl BridgedScenario<'_> {
         }
 
         // Once the suspension is lifted, both events cross.
-        let lifted = lift_suspension(&self.west, &statement)?;
+        let lifted = sign_reinstatement(&self.west, &statement)?;
         self.west.network.hubs().try_for_each(|hub| hub.import_roster(&lifted))?;
         [waiting, own].iter().try_for_each(|uuid| self.north.wait_for_object(MEMBER, uuid).map(drop))
     }
 
-    pub(super) fn check_quorum_suspension(&mut self) -> Result<()> {
+    pub(super) fn test_quorum_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
         let earlier = self.publish_across_bridge(BRIDGE, "before the vote")?;
         self.west.change_roster(&["--suspend=LU".to_owned()])?;
@@ -55,8 +55,8 @@ impl BridgedScenario<'_> {
         let refusal = process::capture_output(bridge.command(&["publish", "--lane", "urgent"]).arg(file))?;
         let message = String::from_utf8_lossy(&refusal.stderr);
         ensure!(!refusal.status.success() && message.contains("this hub is suspended"), "unexpected output: {message}");
-        wait_for_paused_transfer(&mut self.north, |hub| consortium::incoming_status(hub, "west"))?;
-        wait_for_paused_transfer(&mut self.north, |hub| consortium::outgoing_status(hub, "west"))?;
+        wait_for_paused_transfer(&mut self.north, |hub| consortium::fetch_incoming_transfer_status(hub, "west"))?;
+        wait_for_paused_transfer(&mut self.north, |hub| consortium::fetch_outgoing_transfer_status(hub, "west"))?;
 
         withdraw(bridge, &earlier, "error", "exercise")?;
         self.north.wait_for_withdrawal(&earlier)?;
@@ -66,32 +66,32 @@ impl BridgedScenario<'_> {
     }
 
     /// The north's bridge never gets the statement, and so behaves like one that ignores it.
-    pub(super) fn check_ignored_suspension(&mut self) -> Result<()> {
+    pub(super) fn test_ignored_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
-        let statement = suspend_bridge(&self.north, self.directory)?;
-        import_northern_roster_file(bridge, &self.north.roster())?;
+        let statement = sign_bridge_suspension(&self.north, self.directory)?;
+        import_northern_roster_file(bridge, &self.north.roster_path())?;
         import_northern_roster_file(bridge, &statement)?;
-        wait_for_paused_transfer(&mut self.west, |hub| consortium::outgoing_status(hub, "north"))?;
+        wait_for_paused_transfer(&mut self.west, |hub| consortium::fetch_outgoing_transfer_status(hub, "north"))?;
 
-        let outgoing = self.publish(bridge, "for a suspended hub")?;
-        let incoming = self.publish(self.north.hub(BRIDGE), "from a suspended hub")?;
+        let outgoing = self.publish_small_event(bridge, "for a suspended hub")?;
+        let incoming = self.publish_small_event(self.north.hub(BRIDGE), "from a suspended hub")?;
         self.west.network.wait_for(BRIDGE, "a waiting file", DEADLINE, |hub| {
-            Ok(consortium::incoming_status(hub, "north")?["waiting"].to_string().contains("is suspended").then_some(()))
+            Ok(consortium::fetch_incoming_transfer_status(hub, "north")?["waiting"].to_string().contains("is suspended").then_some(()))
         })?;
         ensure!(bridge.fetch_object(&incoming)?.is_none(), "an event of the suspended hub was imported");
         ensure!(self.north.hub(BRIDGE).fetch_object(&outgoing)?.is_none(), "the suspended hub was sent an event");
 
-        import_northern_roster_file(bridge, &lift_suspension(&self.north, &statement)?)?;
+        import_northern_roster_file(bridge, &sign_reinstatement(&self.north, &statement)?)?;
         self.west.wait_for_object(NEAR, &incoming)?;
         self.north.wait_for_object(MEMBER, &outgoing).map(drop)
     }
 
-    pub(super) fn check_resend_of_suspended_origin(&mut self) -> Result<()> {
+    pub(super) fn test_resend_of_suspended_origin(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
         let crossed = self.publish_across_bridge(NEAR, "of a suspended origin")?;
         self.stop_releases()?;
-        let waiting = self.publish(self.west.hub(NEAR), "waiting for its origin")?;
-        self.west.network.wait_until_equal()?;
+        let waiting = self.publish_small_event(self.west.hub(NEAR), "waiting for its origin")?;
+        self.west.network.wait_until_synchronised()?;
         self.west.wait_for_object(BRIDGE, &waiting)?;
 
         self.west.change_roster(&["--suspend=EE".to_owned()])?;
@@ -107,8 +107,8 @@ impl BridgedScenario<'_> {
     fn resend_all_and_await_import(&mut self, bridge: Hub<'_>) -> Result<()> {
         bridge.run_text(&["transfer", "resend", "north", "--from", "1"])?;
         self.north.network.wait_for(BRIDGE, "the resend", DEADLINE, |hub| {
-            let sent = consortium::outgoing_status(bridge, "north")?;
-            let is_imported = consortium::incoming_status(hub, "west")?["last_file"] == sent["last_file"];
+            let sent = consortium::fetch_outgoing_transfer_status(bridge, "north")?;
+            let is_imported = consortium::fetch_incoming_transfer_status(hub, "west")?["last_file"] == sent["last_file"];
             Ok((sent["resending_from"].is_null() && is_imported).then_some(()))
         })
     }
@@ -121,13 +121,13 @@ fn import_northern_roster_file(bridge: Hub<'_>, file: &Path) -> Result<()> {
 }
 
 /// Has an officer sign the bridge's suspension, and returns its file.
-fn suspend_bridge(side: &Consortium<'_>, directory: &Path) -> Result<PathBuf> {
+fn sign_bridge_suspension(side: &Consortium<'_>, directory: &Path) -> Result<PathBuf> {
     let file = directory.join(format!("{}.suspension", side.name));
     side.officers().suspend(0, side.hub(BRIDGE).site, &file)?;
     Ok(file)
 }
 
-fn lift_suspension(side: &Consortium<'_>, suspension: &Path) -> Result<PathBuf> {
+fn sign_reinstatement(side: &Consortium<'_>, suspension: &Path) -> Result<PathBuf> {
     let file = suspension.with_extension("lifted");
     side.officers().reinstate(0, suspension, &file)?;
     Ok(file)

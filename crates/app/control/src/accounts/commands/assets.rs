@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
-use cresset_constituents::commands::print_registration;
+use cresset_constituents::commands::fetch_previews_and_print_registration;
 use cresset_gateway::accounts::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
@@ -42,7 +42,7 @@ pub struct AssetsArguments {
 }
 
 /// Shows a constituent's assets, after changing them if the arguments ask for that.
-pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
+pub(super) fn show_or_change_assets(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
     let account = &arguments.account;
     let assets = collect_assets(arguments)?;
     let registered = if arguments.remove { Vec::new() } else { assets.products.clone() };
@@ -51,7 +51,7 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
         Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
         None => client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("account", Some(account)))?,
     };
-    print_registration(client, output, &answer, render_assets(&answer), &registered)
+    fetch_previews_and_print_registration(client, output, &answer, render_assets(&answer), &registered)
 }
 
 /// Joins the assets on the command line with those in the file that it names.

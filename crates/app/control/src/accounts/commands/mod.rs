@@ -163,12 +163,12 @@ pub struct AccountRoleArguments {
 
 /// Runs a `cresset account` subcommand against the running hub, and prints its result. Accounts are the people and
 /// systems that may use the hub's HTTPS API or web console.
-pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
+pub fn run_account_command(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
     // The first four subcommands have their own handlers. The others change one account, so each only picks a request
     // and the words that confirm it, as in "NAME is added".
     let (request, confirmation) = match command {
         AccountCommand::List(arguments) => return list_accounts(client, arguments, output),
-        AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
+        AccountCommand::Assets(arguments) => return assets::show_or_change_assets(client, arguments, output),
         AccountCommand::Import(arguments) => return table::import_accounts(client, arguments, output),
         AccountCommand::Export(arguments) => return table::export_accounts(client, arguments, output),
         AccountCommand::Add(arguments) => (build_add_request(arguments)?, "is added"),
@@ -197,7 +197,7 @@ pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> 
     };
 
     let answer: AccountList = client.post("/v1/accounts", &request)?;
-    output.print_success(&answer, |answer| render_change(confirmation, answer))
+    output.print_success(&answer, |answer| render_account_change(confirmation, answer))
 }
 
 /// Turns the arguments of `cresset account add` into the request for the hub. If the account is to sign in with a
@@ -236,7 +236,7 @@ fn build_add_request(arguments: &AccountAddArguments) -> Result<AccountRequest, 
     })
 }
 
-fn render_change(confirmation: &str, answer: &AccountList) -> String {
+fn render_account_change(confirmation: &str, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
     let mut text = format!("Account {} ({}) {confirmation}.\n", account.id, escape_untrusted(&account.name));
     if let Some(key) = &answer.key {
@@ -251,7 +251,7 @@ fn render_change(confirmation: &str, answer: &AccountList) -> String {
 fn list_accounts(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
     let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
     let query = QueryStringBuilder::from_parameter("search", search.as_ref())
-        .with_parameter("kind", kind.map(kind_name))
+        .with_parameter("kind", kind.map(format_account_kind))
         .with_parameter("expiring_days", *expiring)
         .with_parameter("limit", *limit)
         .with_parameter("offset", *offset);
@@ -279,14 +279,14 @@ fn render_account_page(answer: &AccountList, skipped: usize, is_filtered: bool) 
     }
 }
 
-fn kind_name(kind: AccountKind) -> String {
+fn format_account_kind(kind: AccountKind) -> String {
     format!("{kind:?}").to_lowercase()
 }
 
 fn render_accounts(answer: &AccountList) -> String {
     let mut table = Table::with_heading(0, &["account", "name", "organisation", "kind", "keys expire", "rights"]);
     for account in &answer.accounts {
-        let kind = kind_name(account.kind);
+        let kind = format_account_kind(account.kind);
         let end = account.keys_end.iter().max().map(|end| format_utc_time(*end)).unwrap_or_default();
         let end = account.disabled.map_or(end, |since| format!("disabled {}", format_utc_time(since)));
         table.add_row([&account.id, &account.name, &account.organisation.name, &kind, &end, &format_rights(account)]);

@@ -9,7 +9,7 @@ use clap::Args;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
-use cresset_constituents::commands::print_registration;
+use cresset_constituents::commands::fetch_previews_and_print_registration;
 use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
 use cresset_hub::text::escape_untrusted;
 
@@ -66,7 +66,7 @@ pub(super) fn import_accounts(client: &ControlClient, arguments: &ImportArgument
         report = save_keys_or_remove_file(outcome, key_file, keys_path)?;
     }
 
-    print_registration(client, output, &report, render_import_report(&report, keys_path), &report.products)
+    fetch_previews_and_print_registration(client, output, &report, render_import_report(&report, keys_path), &report.products)
 }
 
 /// Uploads the table with the command's options.
@@ -144,7 +144,7 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     let heading = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
 
     let mut lines = vec![format!("{heading}: {created} new, {updated} updated, {unchanged} unchanged.")];
-    lines.extend(list_changed_accounts(report));
+    lines.extend(format_changed_account_lines(report));
 
     if report.keys > 0 && !report.dry_run {
         let count = pluralise_count(report.keys, "API key");
@@ -162,7 +162,7 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
 }
 
 /// Returns a line for each of the first changed accounts, and one that counts the others.
-fn list_changed_accounts(report: &ImportReport) -> Vec<String> {
+fn format_changed_account_lines(report: &ImportReport) -> Vec<String> {
     let mut table = Table::new(2);
     for account in report.accounts.iter().take(LISTED_MAX) {
         let line = format!("line {}", account.line);

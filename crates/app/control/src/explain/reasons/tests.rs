@@ -27,10 +27,10 @@ async fn a_release_is_explained_by_the_policy_of_its_time() {
     hub.policies.roll_back_policy(ALICE, RollbackRequest { reason: "it is over".into() }).await.unwrap();
 
     let query = ExplainQuery { hub: "LU".into(), ..ExplainQuery::default() };
-    let then = hub.explainer.explain(ExplainQuery { object: Some(UUID.into()), ..query.clone() }, None).await.unwrap();
+    let then = hub.explainer.explain_release_decisions(ExplainQuery { object: Some(UUID.into()), ..query.clone() }, None).await.unwrap();
     assert_eq!(rules(&then), [(false, "not-to-lu", "national")]);
     assert_eq!(then.objects[0].answers[0].reasons[0].inputs["principal.country"], "LU");
-    let now = hub.explainer.explain(query, Some(EVENT.into())).await.unwrap();
+    let now = hub.explainer.explain_release_decisions(query, Some(EVENT.into())).await.unwrap();
     assert_eq!(rules(&now), [(true, "tlp-green", "baseline")]);
 }
 
@@ -41,7 +41,7 @@ async fn policies_are_tried_and_not_put_in_force() {
     let query = PublishQuery { policy_bytes: Some(RULE.len() as u64), ..PublishQuery::default() };
     let tried = PublishQuery { dry_run: true, ..query.clone() };
     assert_eq!(reached(&publish(hub, [RULE, EVENT].concat(), tried.clone()).await), ["EE"]);
-    assert_eq!(hub.policies.active_policy().unwrap().bundles.len(), 1);
+    assert_eq!(hub.policies.load_active_policy().unwrap().bundles.len(), 1);
 
     let refused =
         async |text: String, query| hub.publishing.publish(ALICE, text.into(), query).await.unwrap_err().message;

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 /// The top-level keys that cases inherit and may extend.
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
-pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestCase>)>, CaseFileError> {
+pub(crate) fn read_case_directory(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestCase>)>, CaseFileError> {
     source::files(directory, "toml")?.into_iter().map(|path| read_case_file(&path).map(|cases| (path, cases))).collect()
 }
 

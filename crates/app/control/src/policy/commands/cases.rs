@@ -40,7 +40,7 @@ struct PolicyCaseResult {
 
 /// Checks the policies for mistakes, and runs the test cases beside them. Succeeds only if there are cases and all
 /// pass.
-pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
+pub(super) fn run_policy_tests(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
     let mut bundles = load_lower_layers(arguments)?;
     let layer = arguments.layer.into();
@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandRe
     bundles.push(source.bundle("tested", 1, layer));
     let engine = Engine::with_bundles(&bundles)?;
     let rule_ids = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
-    let report = run_cases(&engine, case_directory(&arguments.policies), rule_ids)?;
+    let report = run_cases(&engine, find_case_directory(&arguments.policies), rule_ids)?;
 
     output.print(&report, render_test_report);
     let is_success = report.passed > 0 && report.failed == 0;
@@ -68,7 +68,7 @@ fn run_cases(
     mut untested_rules: BTreeSet<&str>,
 ) -> Result<PolicyTestReport, CommandError> {
     let mut cases = Vec::new();
-    for (file, file_cases) in case_file::read_all(directory)? {
+    for (file, file_cases) in case_file::read_case_directory(directory)? {
         for case in file_cases {
             let decision = engine.decide(&case.input);
             untested_rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
@@ -83,7 +83,7 @@ fn run_cases(
 }
 
 /// The directory that contains a policy's test cases. The parent of a bare file name is empty, and means `.`.
-fn case_directory(policies: &Path) -> &Path {
+fn find_case_directory(policies: &Path) -> &Path {
     let parent = policies.parent().filter(|parent| !parent.as_os_str().is_empty());
     if policies.is_dir() { policies } else { parent.unwrap_or(Path::new(".")) }
 }

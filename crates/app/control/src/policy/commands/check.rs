@@ -12,7 +12,7 @@ use cresset_policy::{Layer, PolicyBundle, PolicySourceText};
 use super::arguments::PolicyCheckArguments;
 use crate::policy::types::PolicyResponse;
 
-pub fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
+pub fn check_policy_files(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
     let checked = check(&source, arguments.layer.into(), &load_lower_layers(arguments)?)?;
     output.print(&checked, render_check_report);
@@ -28,15 +28,15 @@ pub(super) fn load_lower_layers(arguments: &PolicyCheckArguments) -> Result<Vec<
 
 /// Prints the file and line of each error in rejected national policies. The hub cannot, because it sees only their joined text.
 pub(crate) fn print_policy_errors(client: &ControlClient, source: &PolicySourceText) {
-    print_findings(client, source, |checked| !checked.is_ok());
+    check_policy_and_print_findings(client, source, |checked| !checked.is_ok());
 }
 
 /// Prints the warnings about national policies that the hub has accepted.
 pub(super) fn print_policy_warnings(client: &ControlClient, source: &PolicySourceText) {
-    print_findings(client, source, |checked| !checked.findings.is_empty());
+    check_policy_and_print_findings(client, source, |checked| !checked.findings.is_empty());
 }
 
-fn print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: fn(&PolicyCheckReport) -> bool) {
+fn check_policy_and_print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: fn(&PolicyCheckReport) -> bool) {
     let below: Vec<PolicyBundle> =
         std::iter::once(PolicyBundle::baseline()).chain(fetch_consortium_bundle(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)

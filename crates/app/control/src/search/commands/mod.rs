@@ -31,12 +31,12 @@ struct SearchOutput {
 }
 
 /// Runs `cresset search`: by words and filters, as a table of values, or value by value.
-pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+pub fn run_search_command(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
     if arguments.conditions != SearchFilterArguments::default() {
-        return objects::run(client, arguments, output);
+        return objects::search_and_print_objects(client, arguments, output);
     }
     if arguments.table || arguments.csv || (arguments.account.is_some() && !arguments.explain) {
-        return table::run(client, arguments, output);
+        return table::show_value_lookup_table(client, arguments, output);
     }
 
     let values = collect_values(arguments)?;

@@ -24,7 +24,7 @@ pub(super) struct EntityLink {
 
 /// The matrices of an entity, the fullest first.
 pub(super) fn build_matrices(page: &Page, entity: &EntityProfile) -> Vec<TechniqueMatrix> {
-    let mut techniques = Vec::from_iter(entity.techniques());
+    let mut techniques = Vec::from_iter(entity.iter_distinct_techniques());
     techniques.sort_by(|one, other| other.objects.cmp(&one.objects).then(one.id.cmp(&other.id)));
 
     let mut domains = Vec::from_iter(techniques.iter().map(|technique| technique.domain.as_str()));

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use cresset_ui::Page;
-use cresset_ui::text::formatted;
+use cresset_ui::text::format_timestamp;
 
 use super::link::{PivotLink, format_display_source, format_display_title};
 use crate::mention::Mention;
@@ -120,7 +120,7 @@ fn select_features(hits: &[RelatedObject]) -> Vec<&Mention> {
     // Pick each object's rarest shared feature before any second one, so that every object has an edge.
     let mut features = Vec::new();
     for rank in 0..FEATURES_MAX {
-        for feature in hits.iter().filter_map(|hit| hit.iter_significant_reasons().nth(rank)) {
+        for feature in hits.iter().filter_map(|hit| hit.iter_non_technique_reasons().nth(rank)) {
             if features.len() < FEATURES_MAX && !features.contains(&feature) {
                 features.push(feature);
             }
@@ -156,7 +156,7 @@ impl ReportChart {
         for object in objects {
             let row = countries.iter().position(|country| *country == format_display_source(object)).unwrap_or(0);
             marks.push(ReportChartPoint {
-                x: format_time_position(object.reported_at, first, last),
+                x: format_time_axis_percentage(object.reported_at, first, last),
                 y: row_y(row),
                 is_subject: object.uuid == result.object.uuid,
                 label: format_display_title(object),
@@ -167,8 +167,8 @@ impl ReportChart {
             height: row_y(countries.len()) - CHART_BOTTOM_TRIM,
             rows: countries.iter().enumerate().map(|(row, country)| (row_y(row), country.clone())).collect(),
             marks,
-            from: formatted(first, DAY_FORMAT),
-            until: formatted(last, DAY_FORMAT),
+            from: format_timestamp(first, DAY_FORMAT),
+            until: format_timestamp(last, DAY_FORMAT),
         }
     }
 }
@@ -186,7 +186,7 @@ fn list_sources_by_first_report(mut objects: Vec<&ObjectRow>) -> Vec<String> {
 }
 
 /// Places `time` between `first` and `last` as a percentage, with a margin of 3 % on each side.
-fn format_time_position(time: u64, first: u64, last: u64) -> String {
+fn format_time_axis_percentage(time: u64, first: u64, last: u64) -> String {
     let fraction = if first == last { 0.5 } else { (time - first) as f64 / (last - first) as f64 };
     format!("{:.1}%", 3.0 + 94.0 * fraction)
 }

@@ -34,5 +34,5 @@ pub(super) fn format_display_title(object: &ObjectRow) -> String {
 }
 
 pub(super) fn format_display_source(object: &ObjectRow) -> String {
-    format_origin_via_hub(object.imported_from.as_deref(), text::source(object.country.as_deref()))
+    format_origin_via_hub(object.imported_from.as_deref(), text::format_source_country(object.country.as_deref()))
 }

@@ -8,9 +8,9 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
-use cresset_ui::text::{counted, defang, formatted, number};
+use cresset_ui::text::{format_count_with_noun, defang, format_timestamp, format_number};
 use cresset_ui::{
-    ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, download_response, render,
+    ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, build_download_response, render,
 };
 use tokio::time::Instant;
 
@@ -53,7 +53,7 @@ pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, quer
     // An entity has one page, under its preferred name, to which its aliases lead.
     let redirect =
         |topic: String| Ok(Redirect::to(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic))).into_response());
-    if let Some(topic) = find_preferred_topic(&viewer, pivot.clone()).await? {
+    if let Some(topic) = find_redirect_topic(&viewer, pivot.clone()).await? {
         return redirect(topic);
     }
 
@@ -80,7 +80,7 @@ fn render_profile(viewer: &Viewer, token: &str, query: &FormFields, mut profile:
 
     render(&ProfilePage {
         path: format!("/about/{token}"),
-        seen_with: build_seen_with_links(&page, &profile),
+        seen_with: build_co_occurrence_links(&page, &profile),
         chart: build_day_chart(&profile.days, page.now),
         candidates: entity.map(|entity| build_entity_links(&page, &entity.candidates)).unwrap_or_default(),
         connections: entity.map(|entity| group_related_entity_links(&page, entity)).unwrap_or_default(),
@@ -101,7 +101,7 @@ pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, qu
     });
     let found = found.await;
     pad_search_latency(started).await;
-    Ok(download_response("navigator-layer.json", "application/json", format!("{:#}", found?)))
+    Ok(build_download_response("navigator-layer.json", "application/json", format!("{:#}", found?)))
 }
 
 /// Records that the value was seen now.
@@ -130,7 +130,7 @@ fn decode_pivot(viewer: &Viewer, token: &str) -> Result<Pivot, PageError> {
 }
 
 /// The entity that a catalogue knows the pivot as, unless the pivot is that entity's own address already.
-async fn find_preferred_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, PageError> {
+async fn find_redirect_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, PageError> {
     if matches!(pivot, Pivot::Tag(_)) {
         return Ok(None);
     }
@@ -184,7 +184,7 @@ impl ProfilePage {
     }
 
     fn format_object_count(&self) -> String {
-        format!("{}{}", number(self.profile.coverage.objects), if self.profile.coverage.more { "+" } else { "" })
+        format!("{}{}", format_number(self.profile.coverage.objects), if self.profile.coverage.more { "+" } else { "" })
     }
 
     fn first_reported_at(&self) -> u64 {
@@ -218,10 +218,10 @@ impl ProfilePage {
 /// How many hubs reported sightings. Unnamed sightings may come from any number of hubs, the named ones included.
 fn format_reporter_count(sightings: &[SightingTally]) -> String {
     let named = sightings.iter().filter(|tally| tally.this_hub || tally.country.is_some()).count();
-    if named == sightings.len() { counted(named, "hub") } else { format!("at least {}", counted(named.max(1), "hub")) }
+    if named == sightings.len() { format_count_with_noun(named, "hub") } else { format!("at least {}", format_count_with_noun(named.max(1), "hub")) }
 }
 
-fn build_seen_with_links(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
+fn build_co_occurrence_links(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
     let of_kind = |kind: TopicKind| {
         let topics = profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name());
         (kind.heading(), Vec::from_iter(topics.map(|topic| PivotLink::new(page, topic))))
@@ -247,7 +247,7 @@ fn build_day_chart(days: &[DayTally], now: u64) -> ColumnChart {
     };
     let format = if span > 300 { "%-d %b %y" } else { "%-d %b" };
     let title = if step == 1 { "Objects by day".to_owned() } else { format!("Objects in periods of {step} days") };
-    ColumnChart::new(title, starts.iter().map(|start| formatted(start * SECONDS_PER_DAY, format)))
+    ColumnChart::new(title, starts.iter().map(|start| format_timestamp(start * SECONDS_PER_DAY, format)))
         .with_series("Objects", starts.iter().map(count))
 }
 

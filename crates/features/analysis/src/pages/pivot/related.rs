@@ -34,7 +34,7 @@ impl RelatedObjectsCard {
     }
 
     fn build_reason_links(&self, hit: &RelatedObject) -> Vec<PivotLink> {
-        hit.iter_significant_reasons().take(REASONS_MAX).map(|reason| PivotLink::new(&self.page, reason)).collect()
+        hit.iter_non_technique_reasons().take(REASONS_MAX).map(|reason| PivotLink::new(&self.page, reason)).collect()
     }
 
     fn count_further_reasons(hit: &RelatedObject) -> usize {

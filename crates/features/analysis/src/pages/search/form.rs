@@ -4,11 +4,11 @@ use axum::response::Response;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::search_with_padded_latency;
 use cresset_hub::access::Reader;
-use cresset_ui::{FormFields, PageError, Viewer, download_response};
+use cresset_ui::{FormFields, PageError, Viewer, build_download_response};
 use serde::Serialize;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::export::{ResultExportFormat, select_output_target, with_red_unless_exported};
+use crate::export::{ResultExportFormat, select_output_target, allow_red_unless_exported};
 use crate::search::{SearchRequest, SearchSortOrder};
 
 /// The conditions and the order that a form gives. A person reads the result, so the best match comes first by default.
@@ -45,7 +45,7 @@ pub(super) async fn run_query<T: Send + 'static>(
     let with_red = form.has("red", "yes");
     let export = parse_export_format(form);
     let result = viewer.read_for_output(select_output_target(export), move |reader| {
-        let reader = if with_red { with_red_unless_exported(reader, export) } else { reader.clone() };
+        let reader = if with_red { allow_red_unless_exported(reader, export) } else { reader.clone() };
         match query(&context, &reader) {
             Ok(result) => Ok(Ok(result)),
             Err(AnalysisError::Query(fault)) => Ok(Err(fault)),
@@ -73,5 +73,5 @@ pub(super) fn build_export_response<T: Serialize>(
             ("application/json", "search.json", json)
         }
     };
-    Ok(download_response(name, media_type, content))
+    Ok(build_download_response(name, media_type, content))
 }

@@ -15,9 +15,9 @@ pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/search", get(text_search::show_newest).post(handle_search_form))
+        .route("/search", get(text_search::show_search_start_page).post(handle_search_form))
         .route("/search/saved", post(saved::save_search))
-        .route("/search/saved/{id}/read", post(saved::mark_read))
+        .route("/search/saved/{id}/read", post(saved::mark_hits_read))
         .route("/search/saved/{id}/delete", post(saved::delete_search))
 }
 

@@ -25,7 +25,7 @@ pub struct SavedSearchCards {
 impl SavedSearchCards {
     /// Runs the searches of the reader's account. Blocks.
     pub fn new(context: &GatewayContext, reader: &Reader<'_>, page: &Page) -> Result<Self, PageError> {
-        Ok(Self { page: page.clone(), searches: SavedSearches::new(context).list(reader)? })
+        Ok(Self { page: page.clone(), searches: SavedSearches::new(context).list_with_new_hits(reader)? })
     }
 
     /// Whether any search has a new hit.
@@ -70,7 +70,7 @@ pub(super) async fn save_search(viewer: Viewer, Form { fields, .. }: Form) -> Pa
     Ok(Redirect::to(INBOX).into_response())
 }
 
-pub(super) async fn mark_read(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
+pub(super) async fn mark_hits_read(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
     let saved = SavedSearches::new(viewer.context());
     let marking = viewer
         .read(move |reader| Ok(saved.mark_read(reader, &id, fields.text("up_to")).map_err(ServiceError::from)?));

@@ -12,7 +12,7 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::text::{country, format_title, number, sector_name};
+use cresset_ui::text::{look_up_country_name, humanise_format_name, format_number, humanise_sector_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
@@ -73,7 +73,7 @@ struct TextSearchResults {
     name: Option<String>,
 }
 
-pub(super) async fn show_newest(viewer: Viewer) -> PageResult {
+pub(super) async fn show_search_start_page(viewer: Viewer) -> PageResult {
     handle_search(viewer, FormFields::default()).await
 }
 
@@ -116,7 +116,7 @@ async fn render_search_page(viewer: &Viewer, form: FormFields, results: Option<T
     // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
     let mut page = TextSearchPage::new(viewer, form, results);
     if page.is_cleared && page.is_start_page() {
-        page.closed = viewer.read(|reader| Ok(list_newest_red(&reader.with_red())?)).await?;
+        page.closed = viewer.read(|reader| Ok(list_newest_red_objects(&reader.with_red())?)).await?;
     }
     render_with_status(page.form.status(), &page)
 }
@@ -124,7 +124,7 @@ async fn render_search_page(viewer: &Viewer, form: FormFields, results: Option<T
 /// Responds with the hits as a file. A file has no next page, so this refuses rather than export only a part.
 fn export_hits(found: &SearchPage, format: ResultExportFormat) -> PageResult {
     if found.next.is_some() {
-        return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
+        return Err(PageError::bad_request(format!("The search has more than {} hits.", format_number(HITS_MAX)))
             .with_hint("Go back, and export one period or country at a time."));
     }
     build_export_response(found, format, SearchPage::to_csv)
@@ -141,7 +141,7 @@ fn is_known_phrase(context: &GatewayContext, reader: &Reader<'_>, name: &str) ->
 }
 
 /// Lists the newest TLP:RED objects without opening them, so no read is logged.
-fn list_newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
+fn list_newest_red_objects(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
     let mut found = Vec::new();
     let red = TimelineQuery { tlps: vec![Tlp::Red], ..TimelineQuery::default() };
     reader.visit_timeline(&red, CLOSED_ROWS, |listed, _| {
@@ -174,7 +174,7 @@ fn find_named_topics(context: &GatewayContext, reader: &Reader<'_>, name: &str) 
 
     for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)) {
         // A search for an actor also tries titles, and so would call any word of a title an actor.
-        if has_matching_object(reader, catalogue.build_stated_terms(&topic))? {
+        if has_matching_object(reader, catalogue.build_explicit_topic_terms(&topic))? {
             topics.push(catalogue.canonical_topic(&topic));
         }
     }
@@ -223,18 +223,18 @@ impl TextSearchPage {
         let context = viewer.context();
         let is_cleared = viewer.account.cleared;
         let snapshot = context.hub.membership();
-        let countries = snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), country(hub.country)));
+        let countries = snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), look_up_country_name(hub.country)));
         let formats = context.access.formats().content_types().map(short_name);
         let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
         Self {
             page: viewer.new_page(SEARCH, "Search"),
             form,
             is_cleared,
-            countries: prepend_any_option(sort_options(countries)),
-            sectors: prepend_any_option(sort_options(
-                SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))),
+            countries: prepend_any_option(sort_and_dedup_options(countries)),
+            sectors: prepend_any_option(sort_and_dedup_options(
+                SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))),
             )),
-            formats: prepend_any_option(sort_options(formats.map(|name| (name.to_owned(), format_title(name))))),
+            formats: prepend_any_option(sort_and_dedup_options(formats.map(|name| (name.to_owned(), humanise_format_name(name))))),
             labels: prepend_any_option(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
             answer,
             closed: Vec::new(),
@@ -260,7 +260,7 @@ impl TextSearchPage {
     }
 }
 
-fn sort_options(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
+fn sort_and_dedup_options(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
     let mut options = Vec::from_iter(options);
     options.sort_by(|one, other| one.1.cmp(&other.1));
     options.dedup();

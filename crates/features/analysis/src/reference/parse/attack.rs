@@ -86,7 +86,7 @@ impl AttackObjects {
             "malware" | "tool" => TopicKind::Malware,
             "campaign" => TopicKind::Campaign,
             "attack-pattern" => TopicKind::Technique,
-            "relationship" => return self.add_link(object),
+            "relationship" => return self.add_relationship(object),
             _ => return self.add_tactic_matrix_or_collection(uuid, object),
         };
         self.add_record(uuid, kind, object)
@@ -98,12 +98,12 @@ impl AttackObjects {
         let record = object.to_record(kind)?;
         let domain = record.domain.clone();
 
-        self.source.add_record(uuid, record);
+        self.source.insert_record_unless_older(uuid, record);
         *self.domains.entry(domain?).or_default() += 1;
         Some(())
     }
 
-    fn add_link(&mut self, object: &AttackObject) -> Option<()> {
+    fn add_relationship(&mut self, object: &AttackObject) -> Option<()> {
         if object.revoked == Some(true) || object.x_mitre_deprecated == Some(true) {
             return None;
         }
@@ -141,7 +141,7 @@ impl AttackObjects {
             // Only a whole release has a collection.
             "x-mitre-collection" => {
                 self.source.is_complete = true;
-                self.source.edition = object.parse_modified();
+                self.source.edition = object.parse_modified_time();
                 self.source.version = object.x_mitre_version.as_ref()?.as_str().and_then(trim_and_validate_name);
             }
             _ => {}
@@ -165,8 +165,8 @@ impl AttackObject {
             aliases: aliases.filter_map(|alias| trim_and_validate_name(alias)).take(ALIASES_MAX).collect(),
             description: summarise_description(self.description.as_deref().unwrap_or_default()),
             tactics: tactics.take(ALIASES_MAX).collect(),
-            domain: phase_domain.or(self.stated_domain()),
-            modified: self.parse_modified().unwrap_or_default(),
+            domain: phase_domain.or(self.select_declared_domain()),
+            modified: self.parse_modified_time().unwrap_or_default(),
         })
     }
 
@@ -182,12 +182,12 @@ impl AttackObject {
             .find_map(|reference| reference.external_id.as_deref())
     }
 
-    fn stated_domain(&self) -> Option<String> {
+    fn select_declared_domain(&self) -> Option<String> {
         let domains = self.x_mitre_domains.as_ref()?.iter().filter_map(|name| parse_domain(name));
         domains.min_by_key(|domain| domain != ENTERPRISE)
     }
 
-    fn parse_modified(&self) -> Option<u64> {
+    fn parse_modified_time(&self) -> Option<u64> {
         self.modified.as_deref()?.parse::<jiff::Timestamp>().ok()?.as_second().try_into().ok()
     }
 }

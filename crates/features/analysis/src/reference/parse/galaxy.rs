@@ -66,7 +66,7 @@ impl GalaxyClusters {
             let Some(record) = cluster.to_record(kind) else { continue };
             let key = cluster.uuid.as_deref().and_then(normalise_uuid).unwrap_or_else(|| record.name.clone());
             cluster.add_relations(&key, &mut source);
-            source.add_record(key, record);
+            source.insert_record_unless_older(key, record);
         }
         Ok(source)
     }

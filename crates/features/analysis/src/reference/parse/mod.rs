@@ -28,7 +28,7 @@ struct ReferenceFile {
 }
 
 /// Parses a bundle of ATT&CK or the clusters of a galaxy. Refuses a file that is too large or describes nothing.
-pub(super) fn parse(file: impl Read) -> Result<ReferenceSource, Problem> {
+pub(super) fn parse_catalogue_file(file: impl Read) -> Result<ReferenceSource, Problem> {
     let source = match read_document(file)? {
         ReferenceFile { objects: Some(objects), .. } => objects.into_source()?,
         ReferenceFile { values: Some(clusters), type_name: Some(galaxy), version, .. } => {

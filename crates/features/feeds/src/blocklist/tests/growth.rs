@@ -77,7 +77,7 @@ async fn a_sudden_growth_waits_until_it_is_accepted_and_is_then_streamed() {
     assert!(zone.contains(&format!("grew suddenly: {many}.\n")), "{zone}");
     bench.check();
     assert_eq!(bench.lists.waiting_sources()[0].waiting_objects[0].uuid, uuid(2).hyphenated());
-    assert_eq!(bench.lists.listing_status(&uuid(2), "host-100.example").unwrap(), ListingStatus::Waiting(many));
+    assert_eq!(bench.lists.look_up_listing_status(&uuid(2), "host-100.example").unwrap(), ListingStatus::Waiting(many));
 
     assert_eq!(bench.order(GrowthAction::Accept), many);
     assert!(bench.lists.waiting_sources().is_empty());
@@ -141,7 +141,7 @@ async fn hidden_growth_changes_nothing_for_those_who_cannot_see_it() {
     bench.publish(3, 1, 200..230, &["tlp:amber", "PAP:GREEN"]).await;
     bench.publish(4, 1, 20..25, GREEN).await;
     assert_eq!(bench.counts().await, (25, 0));
-    assert_eq!(bench.lists.status().unwrap().sources[0].waiting, 35);
+    assert_eq!(bench.lists.refresh_and_report_status().unwrap().sources[0].waiting, 35);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,6 +176,6 @@ mod slow {
             bench.publish(number, 1, 0..GROWTH_LIMIT_MIN + 1, GREEN).await;
         }
         bench.order(GrowthAction::Accept);
-        assert_eq!(bench.lists.status().unwrap().sources[0].limit, GROWTH_LIMIT_MIN);
+        assert_eq!(bench.lists.refresh_and_report_status().unwrap().sources[0].limit, GROWTH_LIMIT_MIN);
     }
 }

@@ -105,8 +105,8 @@ async fn organisations_with_different_assets_share_a_list_without_victims() {
 async fn organisations_share_a_view_until_policy_tells_them_apart() {
     let (hub, feeds, keys) = start().await;
     let accounts = &hub.context.accounts;
-    accounts.change(&principal(&hub, "Grid").account, |it| it.organisation.sector = Some(Sector::Health)).unwrap();
-    accounts.change(&principal(&hub, "Port").account, |it| it.organisation.public_body = true).unwrap();
+    accounts.update_account(&principal(&hub, "Grid").account, |it| it.organisation.sector = Some(Sector::Health)).unwrap();
+    accounts.update_account(&principal(&hub, "Port").account, |it| it.organisation.public_body = true).unwrap();
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", GREEN)).await;
     assert_eq!(lists(&hub, &keys, "").await, ["a"; 3]);
     assert_eq!(feeds.block_lists.cache.count_views_and_lists(), (1, 1));
@@ -124,7 +124,7 @@ async fn the_first_list_a_new_guard_and_a_new_policy_open_no_object() {
     attributes[2]["Tag"] = json!([{ "name": "tlp:green" }]);
     hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &attributes, &["tlp:clear", "PAP:GREEN"])).await;
     report(&hub, "Grid", b'a', SightingKind::Seen);
-    hub.context.access.store_missing_extracts(&feeds.extracts()).unwrap();
+    hub.context.access.store_missing_extracts(&feeds.extractors()).unwrap();
     let opened = || hub.hub.services.catalog.counters().objects_opened;
     let before = opened();
     assert_eq!(lists(&hub, &keys, "").await, ["abc"; 3]);
@@ -145,7 +145,7 @@ async fn a_new_version_frees_the_values_of_the_last() {
     for (version, name) in [(1, "a"), (3, "b"), (5, "c")] {
         hub.publish(MISP_MEDIA_TYPE, event(1, version, &format!("{name}.example"), GREEN)).await;
         assert_eq!(lists(&hub, &keys, "").await, [name; 3]);
-        feeds.block_lists.status().unwrap();
+        feeds.block_lists.refresh_and_report_status().unwrap();
         tables.push(Arc::downgrade(&feeds.block_lists.own_view.lock().parts[&uuid(1)].table));
     }
     assert_eq!(Vec::from_iter(tables.iter().map(|table| table.strong_count() > 0)), [false, false, true]);

@@ -53,14 +53,14 @@ impl<'a> DetectionResultFilter<'a> {
         mut portion: Cow<'e, ServedEvent>,
     ) -> Result<Cow<'e, ServedEvent>, StoreError> {
         let decisions = self.assess_attributes(&portion)?;
-        if decisions.values().any(|decision| self.has_scores() || self.is_excluded(decision)) {
+        if decisions.values().any(|decision| self.should_add_scores() || self.is_excluded(decision)) {
             self.apply_decisions(&decisions, portion.to_mut());
         }
         Ok(portion)
     }
 
     /// Removes the excluded indicators, for attributes that were read without rendering their event.
-    pub(super) fn retain(&self, handle: &ObjectHandle, found: &mut Vec<Indicator>) -> Result<(), StoreError> {
+    pub(super) fn remove_excluded_indicators(&self, handle: &ObjectHandle, found: &mut Vec<Indicator>) -> Result<(), StoreError> {
         let mut decisions = self.detector.assess_indicators(Some(handle), found)?.into_iter();
         found.retain(|_| decisions.next().is_some_and(|decision| !self.is_excluded(&decision)));
         Ok(())
@@ -68,12 +68,12 @@ impl<'a> DetectionResultFilter<'a> {
 
     fn apply_decisions(&self, decisions: &HashMap<String, DetectionDecision>, portion: &mut ServedEvent) {
         portion.retain(|element| !decisions.get(uuid_of(element)).is_some_and(|decision| self.is_excluded(decision)));
-        if self.has_scores() {
+        if self.should_add_scores() {
             self.add_scores(portion.fields_mut(), decisions);
         }
     }
 
-    fn has_scores(&self) -> bool {
+    fn should_add_scores(&self) -> bool {
         self.options.decay.is_shown && matches!(self.options.format, ReturnFormat::Json | ReturnFormat::Csv)
     }
 

@@ -44,7 +44,7 @@ pub(super) fn write_search_results(
 
     // Collect the whole page first, because the headers count its results.
     let query = reader.build_search_query(criteria)?;
-    let guard = publisher.benign().current_guard();
+    let guard = publisher.benign().get_or_rebuild_guard();
     let detection = DetectionResultFilter::new(reader, criteria, options)?;
     let search = RestSearch {
         reader,
@@ -81,7 +81,7 @@ impl RestSearch<'_, '_> {
     fn collect_result_page(&self) -> Result<RestSearchPage> {
         let Self { criteria, options, .. } = *self;
         if options.format == ReturnFormat::Text && criteria.is_plain() && !options.without_listed {
-            return self.list_values();
+            return self.collect_value_list_page();
         }
 
         let mut page = RestSearchPage::new(criteria, options.format);
@@ -104,7 +104,7 @@ impl RestSearch<'_, '_> {
             let is_accepted = listed.published_handle().is_none_or(|handle| self.accepts_version(handle));
             if is_accepted
                 && self.entry_may_match(listed)?
-                && let Some(key) = listed.sort_key(order)?
+                && let Some(key) = listed.compute_sort_key(order)?
             {
                 events.push((key, *listed.uuid()));
             }
@@ -113,7 +113,7 @@ impl RestSearch<'_, '_> {
 
         events.sort_unstable();
         for (_, uuid) in events {
-            if self.fill_page(self.reader.open_listed_event(self.listing_scope(), uuid)?, page)?.is_break() {
+            if self.add_matches_until_full(self.reader.open_listed_event(self.listing_scope(), uuid)?, page)?.is_break() {
                 break;
             }
         }
@@ -146,8 +146,8 @@ impl RestSearch<'_, '_> {
         match listed.published_handle() {
             Some(handle) if !self.accepts_version(handle) => Ok(ControlFlow::Continue(())),
             // Events selected by an index nearly always match, so they are opened without checking their entries first.
-            Some(_) if !self.query.terms.is_empty() => self.fill_page(self.open_if_matching(listed)?, page),
-            _ if self.entry_may_match(listed)? => self.fill_page(listed.open()?, page),
+            Some(_) if !self.query.terms.is_empty() => self.add_matches_until_full(self.open_if_matching(listed)?, page),
+            _ if self.entry_may_match(listed)? => self.add_matches_until_full(listed.open()?, page),
             _ => Ok(ControlFlow::Continue(())),
         }
     }
@@ -177,7 +177,7 @@ impl RestSearch<'_, '_> {
     }
 
     /// Adds the matches of an event, if there is one. Breaks once the page is full or too long.
-    fn fill_page(
+    fn add_matches_until_full(
         &self,
         event: Option<EventView>,
         page: &mut RestSearchPage,
@@ -190,7 +190,7 @@ impl RestSearch<'_, '_> {
     }
 
     /// Runs a plain search for a list of values, which renders only the events that need it.
-    fn list_values(&self) -> Result<RestSearchPage> {
+    fn collect_value_list_page(&self) -> Result<RestSearchPage> {
         let mut page = RestSearchPage::new(self.criteria, self.options.format);
         for handle in self.reader.scan_current_versions(self.query) {
             let handle = &handle?;
@@ -218,7 +218,7 @@ impl RestSearch<'_, '_> {
         // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
         if let Some(mut indicators) = self.reader.find_plain_matches(handle, self.criteria)? {
             if let Some(filter) = self.detection_filter {
-                filter.retain(handle, &mut indicators)?;
+                filter.remove_excluded_indicators(handle, &mut indicators)?;
             }
             return Ok(page.add_results(matches::render_block_list(indicators)));
         }
@@ -353,7 +353,7 @@ impl RestSearch<'_, '_> {
         if self.options.without_listed {
             self.remove_warning_listed(portion);
         }
-        related.add_to(portion);
+        related.move_into_event(portion);
 
         self.criteria.narrow(portion);
         if self.criteria.metadata {

@@ -30,7 +30,7 @@ pub(super) fn find_and_render<'e>(
     let matches = select_elements(event, criteria, options);
     let fields = event.fields();
     let keys: Vec<SortKey> =
-        matches.iter().map(|element| sort_key(fields, *element, criteria, options.scope)).collect();
+        matches.iter().map(|element| compute_sort_key(fields, *element, criteria, options.scope)).collect();
 
     let (texts, shared) = match options.format {
         ReturnFormat::Stix if returns_objects(options) => {
@@ -99,7 +99,7 @@ fn select_elements<'e>(
 }
 
 /// The sort key of a match. In a search for objects, an attribute sorts by its object.
-fn sort_key(
+fn compute_sort_key(
     event: &Fields,
     (object, element): ElementMatch<'_>,
     criteria: &SearchCriteria,

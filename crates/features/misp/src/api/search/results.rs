@@ -92,7 +92,7 @@ impl RestSearchPage {
             return true;
         }
 
-        let Some(sorted) = &mut self.sorted else { return self.append(&text) };
+        let Some(sorted) = &mut self.sorted else { return self.append_if_on_page(&text) };
         sorted.bytes += text.len() + SORTED_OVERHEAD_BYTES;
         sorted.arrived += 1;
         sorted.results.insert((key, sorted.arrived), text);
@@ -103,7 +103,7 @@ impl RestSearchPage {
         sorted.bytes <= RESPONSE_BYTES_MAX
     }
 
-    fn append(&mut self, text: &str) -> bool {
+    fn append_if_on_page(&mut self, text: &str) -> bool {
         let position = self.begin_next_result();
         if position == PagePosition::On {
             self.text.extend_from_slice(text.as_bytes());
@@ -113,7 +113,7 @@ impl RestSearchPage {
 
     pub(super) fn append_sorted_results(&mut self) {
         for text in self.sorted.take().into_iter().flat_map(|sorted| sorted.results.into_values()) {
-            self.append(&text);
+            self.append_if_on_page(&text);
         }
     }
 

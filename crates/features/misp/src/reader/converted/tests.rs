@@ -93,7 +93,7 @@ async fn the_index_lists_other_formats_from_their_extracts() {
     let mut bundle: Value = serde_json::from_str(BUNDLE).unwrap();
     bundle["objects"].as_array_mut().unwrap().retain(|object| !object.to_string().contains("red-canary"));
     hub.publish(STIX_MEDIA_TYPE, bundle.to_string()).await;
-    cresset_tasks::block_in_place(|| context.access.store_missing_extracts(&gateway.extracts())).unwrap();
+    cresset_tasks::block_in_place(|| context.access.store_missing_extracts(&gateway.extractors())).unwrap();
 
     let catalog = &hub.hub.services.catalog;
     let before = settled_counters(catalog).await;

@@ -16,8 +16,8 @@ use axum::routing::get;
 use cresset_gateway::{HubInfo, NavEntry, NavGroup};
 use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_ui::text::{self, format_title};
-use cresset_ui::{BarChartTable, CSV, Page, PageError, PageResult, Viewer, download_response, render};
+use cresset_ui::text::{self, humanise_format_name};
+use cresset_ui::{BarChartTable, CSV, Page, PageError, PageResult, Viewer, build_download_response, render};
 
 use self::row::ParticipationRow;
 use crate::activity::ActivityTracker;
@@ -52,7 +52,7 @@ struct ParticipationPage {
 
 /// Renders the participation page. Its figures are empty until the first count has finished.
 async fn handle_show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
-    let snapshot = activity.detailed_snapshot(viewer.account.principal()).await?;
+    let snapshot = activity.refresh_detailed_snapshot(viewer.account.principal()).await?;
     let empty = Participation::default();
     let participation = snapshot.as_ref().map_or(&empty, |snapshot| &snapshot.participation);
 
@@ -61,8 +61,8 @@ async fn handle_show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewe
     contributors.truncate(CONTRIBUTORS_SHOWN_MAX);
 
     let types = [
-        ("By format", build_bar_chart("Format", &hubs, |figures| &figures.formats, format_title)),
-        ("By sector", build_bar_chart("Sector", &hubs, |figures| &figures.sectors, text::label)),
+        ("By format", build_bar_chart("Format", &hubs, |figures| &figures.formats, humanise_format_name)),
+        ("By sector", build_bar_chart("Sector", &hubs, |figures| &figures.sectors, text::humanise_identifier)),
         ("By label", build_bar_chart("Label", &hubs, |figures| &figures.labels, |tlp| tlp.to_string())),
     ];
     render(&ParticipationPage {
@@ -77,13 +77,13 @@ async fn handle_show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewe
 }
 
 async fn handle_download(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
-    let snapshot = activity.detailed_snapshot(viewer.account.principal()).await?.ok_or_else(|| {
+    let snapshot = activity.refresh_detailed_snapshot(viewer.account.principal()).await?.ok_or_else(|| {
         PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The participation metrics are still being counted.")
             .with_hint("Try again in a minute.")
     })?;
     let (hubs, contributors) = build_rows(&viewer.context().hub, &snapshot.participation);
-    let table = csv::format_table(hubs.iter().chain(&contributors), &text::iso(snapshot.at));
-    Ok(download_response("participation.csv", CSV, table))
+    let table = csv::format_table(hubs.iter().chain(&contributors), &text::format_rfc3339(snapshot.at));
+    Ok(build_download_response("participation.csv", CSV, table))
 }
 
 /// Returns the rows of all hubs and contributors. They are sorted by name, because a ranking would reward volume.
@@ -112,7 +112,7 @@ fn build_row(hub: &HubEntry, contributor: Option<&String>, figures: Option<&Part
 }
 
 fn sort_rows_by_name(mut rows: Vec<ParticipationRow>) -> Vec<ParticipationRow> {
-    rows.sort_by_cached_key(|row| (text::country(&row.country), row.domain.clone(), row.contributor.clone()));
+    rows.sort_by_cached_key(|row| (text::look_up_country_name(&row.country), row.domain.clone(), row.contributor.clone()));
     rows
 }
 

@@ -23,7 +23,7 @@ impl ParticipationRow {
         let ParticipationMetrics { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
         [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
             |(part, all)| match (part * 100 + all / 2).checked_div(all) {
-                Some(percent) => (format!("{percent}%"), format!("{} of {}", text::number(part), text::number(all))),
+                Some(percent) => (format!("{percent}%"), format!("{} of {}", text::format_number(part), text::format_number(all))),
                 None => ("–".to_owned(), String::new()),
             },
         )
@@ -32,7 +32,7 @@ impl ParticipationRow {
     /// The median and 95th percentile of time to release and time to warning.
     pub(super) fn format_delays(&self) -> [(String, String); 2] {
         [self.figures.to_release, self.figures.to_warning].map(|speed| match speed {
-            Some(speed) => (text::duration(speed.median), format!("95%: {}", text::duration(speed.p95))),
+            Some(speed) => (text::format_duration(speed.median), format!("95%: {}", text::format_duration(speed.p95))),
             None => ("–".to_owned(), String::new()),
         })
     }

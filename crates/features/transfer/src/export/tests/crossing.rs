@@ -173,7 +173,7 @@ async fn a_value_that_the_sender_has_erased_is_in_no_file_and_the_rest_crosses()
     let mut fixture = Fixture::start(AccountKind::Constituent).await;
     let (peer, job) = peer(&fixture, Formats::default()).await;
     let request = serde_json::from_value(json!({ "value": "canary.example", "reason": "request 7" })).unwrap();
-    block_in_place(|| peer.subjects.erase(&request, 1_001)).unwrap();
+    block_in_place(|| peer.subjects.erase_or_correct_value(&request, 1_001)).unwrap();
     for number in 1..=5 {
         let kept = domain(&format!("kept-{number}.example"), &[]);
         fixture.publish(number, &[GREEN], &[domain("canary.example", &[]), kept]).await;

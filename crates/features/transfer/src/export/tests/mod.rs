@@ -212,7 +212,7 @@ fn partner(consortium: ConsortiumId, hub: HubId, link: PartnerLinkKind) -> Partn
 
 fn settle(job: &ExportJob) -> Result<(), ConnectorFailure> {
     for _ in 0..100 {
-        if block_in_place(|| job.run_step(()))? == StepProgress::Idle {
+        if block_in_place(|| job.export_and_update_status(()))? == StepProgress::Idle {
             return Ok(());
         }
     }

@@ -86,9 +86,9 @@ async fn a_disabled_account_loses_everything_and_a_mistyped_one_nothing() {
     let accounts = fixture.hub.context.accounts.clone();
     let now = fixture.log().now();
     let id = accounts.snapshot().all().next().unwrap().id;
-    accounts.change(&id, |account| account.disabled = Some(now)).unwrap();
+    accounts.update_account(&id, |account| account.disabled = Some(now)).unwrap();
     assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(1, Class::Error)]);
-    accounts.change(&id, |account| account.disabled = None).unwrap();
+    accounts.update_account(&id, |account| account.disabled = None).unwrap();
     let files = fixture.run(&job);
     assert_eq!((objects(&files), withdrawals(&files)), (vec![1], Vec::new()));
 }
@@ -131,7 +131,7 @@ async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
     }
     ledger.commit().unwrap();
     let mut repeats = |now: u64| {
-        let repeats = ledger.select_withdrawals_to_repeat(UnixSeconds(now)).unwrap();
+        let repeats = ledger.select_repeats_and_prune_expired(UnixSeconds(now)).unwrap();
         ledger.commit().unwrap();
         BTreeSet::from_iter(repeats.into_iter().map(|withdrawal| withdrawal.uuid))
     };

@@ -135,5 +135,5 @@ pub(super) fn save_file_traits(service: &Publisher, edition: &Edition) -> Result
 /// Whether somebody withdrew this version, and nobody has allowed it since. A feed that only expired may continue.
 fn is_blocked_by_withdrawal(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
     Ok(lineage::load_withdrawal_reason(&service.store, &LineageSource::from_record(record))?.is_some()
-        && !service.suppressions.is_allowed(&record.object.uuid, record.object.version))
+        && !service.suppressions.is_republication_allowed(&record.object.uuid, record.object.version))
 }

@@ -9,7 +9,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 
 use super::comparison::{LastEdition, save_file_traits};
-use super::replacement::renumber_if_stricter;
+use super::replacement::force_new_version_if_stricter;
 use crate::catalog::ownership::load_release_tables;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
@@ -22,7 +22,7 @@ use crate::publish::intake::normalise::ScreenedEdition;
 use crate::publish::release::report::describe_held_publish;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::{FeedChange, HoldResponse, PublishResponse, PublishedObject};
-use crate::publish::supersede::outdated_hubs::{given_classes, permitted_classes};
+use crate::publish::supersede::outdated_hubs::{collect_classes_given_to_hub, find_permitted_classes};
 use crate::publish::{OwnershipClaim, Publisher};
 
 /// The share of its values, in per cent, that an edition may drop without confirmation.
@@ -76,7 +76,7 @@ impl Publisher {
         // between.
         let _editions_lock = self.editions.lock().await;
         let (ScreenedEdition { mut edition, withdrawn }, last) =
-            self.run_blocking_with_service(move |service| load_editions(service, &document, owner)).await?;
+            self.run_blocking_with_service(move |service| screen_edition_and_load_last(service, &document, owner)).await?;
         let change = last.count_changes(&edition);
         let mut warnings = check_edition(&edition, &last, change.dropped, &query)?;
 
@@ -99,7 +99,7 @@ impl Publisher {
         let (mut response, unchanged) = if is_dry_run || has_prefix {
             (self.publish(sender.user(), [prefix, document].concat(), query).await?, false)
         } else {
-            self.release_edition(sender, document, last.record, &query).await?
+            self.release_edition_unless_repeated(sender, document, last.record, &query).await?
         };
 
         // Remember what the file looked like, for the comparison with the next edition.
@@ -131,7 +131,7 @@ impl Publisher {
         // A saved plan got its version when it was made.
         if query.plan_bytes.is_none() {
             let parameters = self.resolve_parameters(query)?;
-            self.run_blocking_with_service(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
+            self.run_blocking_with_service(move |service| force_new_version_if_stricter(service, uuid, &parameters)).await?;
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Publisher {
     /// Publishes a feed's list (an edition), unless the same one is already published or waiting to be. Feeds are
     /// polled, so such repeats are common. `last` is the stored edition. Returns the response, and `true` for a
     /// repeat.
-    async fn release_edition(
+    async fn release_edition_unless_repeated(
         self: &Arc<Self>,
         sender: FeedPublisher,
         document: Vec<u8>,
@@ -164,7 +164,7 @@ impl Publisher {
         let hold_s = query.hold_s;
         let requested = parameters.clone();
         let find = move |service: &Self| {
-            response_for_repeated_edition(service, sender, (uuid, version), last, &requested, hold_s)
+            answer_or_redeliver_repeated_edition(service, sender, (uuid, version), last, &requested, hold_s)
         };
         if let Some(response) = self.run_blocking_with_service(find).await? {
             return Ok((response, true));
@@ -189,7 +189,7 @@ impl Publisher {
         version: ObjectVersion,
     ) -> Result<(), ServiceError> {
         self.run_blocking_with_service(move |service| {
-            Ok(queue::cancel_withdrawn(service, |held| held.0 == uuid && held.1 <= version)?)
+            Ok(queue::cancel_or_refuse_matching_holds(service, |held| held.0 == uuid && held.1 <= version)?)
         })
         .await?;
         Ok(())
@@ -197,7 +197,7 @@ impl Publisher {
 }
 
 /// Identifies a new edition, and loads the one that it replaces.
-fn load_editions(
+fn screen_edition_and_load_last(
     service: &Publisher,
     document: &[u8],
     owner: Option<ObjectUuid>,
@@ -234,7 +234,7 @@ fn warn_of_withdrawn_rows(
 
     let mut warnings = Vec::new();
     for object in withdrawn.iter().take(WITHDRAWN_NAMED_MAX) {
-        let origin = service.catalog.versions(object)?.first().and_then(|record| snapshot.roster.hub(&record.origin));
+        let origin = service.catalog.load_version_history(object)?.first().and_then(|record| snapshot.roster.hub(&record.origin));
         let hub = origin.map_or("its owner", |hub| hub.domain.as_str());
         let uuid = object.hyphenated();
         let warning = format!(
@@ -290,7 +290,7 @@ fn check_edition(
 /// Recognises a feed's list (an edition) that is submitted a second time, for the same recipients and under the
 /// same policy. Returns the response to give if it is already published, or on hold (waiting to be published).
 /// `None` means that it must be published.
-fn response_for_repeated_edition(
+fn answer_or_redeliver_repeated_edition(
     service: &Publisher,
     sender: FeedPublisher,
     (uuid, version): (ObjectUuid, ObjectVersion),
@@ -377,8 +377,8 @@ fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAud
             refused_by: snapshot.groups_refusing(hub),
             ..to_hub_principal(hub)
         };
-        let permitted = BTreeSet::from_iter(permitted_classes(engine, first, &principal));
-        let given = given_classes(tables, &hub.id);
+        let permitted = BTreeSet::from_iter(find_permitted_classes(engine, first, &principal));
+        let given = collect_classes_given_to_hub(tables, &hub.id);
 
         // A hub that may now have more needs a new release. One that may have less is no longer entitled.
         if !permitted.is_subset(&given) {

@@ -3,15 +3,15 @@
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
+use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
 use crate::error::ServiceError;
-use crate::order::{PublishParameters, destroy_by_of};
+use crate::order::{PublishParameters, find_destruction_deadline};
 use crate::publish::Publisher;
 use crate::publish::hold::queue;
 use crate::publish::intake::{destroy_by, numbering};
 
 /// Makes the next edition a new version if the last one is released or on hold under wider options than `parameters`.
-pub(super) fn renumber_if_stricter(
+pub(super) fn force_new_version_if_stricter(
     service: &Publisher,
     feed: ObjectUuid,
     parameters: &PublishParameters,
@@ -56,7 +56,7 @@ fn has_wider_copy(
     parameters: &PublishParameters,
 ) -> Result<bool, ServiceError> {
     let mut is_stricter = false;
-    for copy in own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
+    for copy in load_own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
         is_stricter |= match load_recipients(&service.catalog, copy)? {
             Recipients::Recorded(tables) => {
                 tables.iter().any(|table| is_stricter_than_release(service, parameters, table))
@@ -83,5 +83,5 @@ fn is_stricter_than_release(service: &Publisher, parameters: &PublishParameters,
     }
 
     let Some(requested) = destroy_by::requested_destroy_by_time(parameters, service.log.now()) else { return false };
-    destroy_by_of(release).is_none_or(|time| requested < time)
+    find_destruction_deadline(release).is_none_or(|time| requested < time)
 }

@@ -26,7 +26,7 @@ pub(in crate::publish) fn find_feed_candidates(
 
     let terms = Vec::from_iter(list.sample(SAMPLE).into_iter().map(SearchTerm::Exact));
     let mut similar = Vec::new();
-    for uuid in find_objects_with_most(service, &terms)? {
+    for uuid in find_objects_matching_most_terms(service, &terms)? {
         // A value can have several units, such as its tags.
         let units_max = 4 * list.value_count() as u64;
         let Some(record) = service.catalog.current_version(&uuid)?.live() else { continue };
@@ -42,7 +42,7 @@ pub(in crate::publish) fn find_feed_candidates(
 }
 
 /// The first few objects for which the index lists at least three quarters of the terms.
-fn find_objects_with_most(service: &Publisher, terms: &[SearchTerm]) -> Result<Vec<ObjectUuid>, StoreError> {
+fn find_objects_matching_most_terms(service: &Publisher, terms: &[SearchTerm]) -> Result<Vec<ObjectUuid>, StoreError> {
     let mut hits = BTreeMap::<ObjectUuid, usize>::new();
     for candidates in service.catalog.find_candidates_per_term(terms)? {
         for uuid in candidates.unwrap_or_default() {

@@ -56,7 +56,7 @@ impl ChangedDocument<'_> {
 
     fn take_indexed_graph(self, service: &Publisher) -> Result<Option<Graph>, StoreError> {
         let Self::Stored(record) = self else { return Ok(None) };
-        let Some(graph) = service.catalog.take_graph(record) else { return Ok(None) };
+        let Some(graph) = service.catalog.take_cached_graph(record) else { return Ok(None) };
         apply_operator_label(service, record, graph).map(Some)
     }
 }
@@ -81,9 +81,9 @@ pub(crate) fn find_affected_documents(
     };
 
     // Only objects that are new or marked anew can change other documents.
-    let (owner, since) = lookup.find_owner_and_age(&changed.uuid())?;
+    let (owner, since) = lookup.find_owner_and_first_stored(&changed.uuid())?;
     let comparisons = compare_with_earlier_copies(&mut lookup, changed, graph, owner, since)?;
-    let sources = collect_sources(graph, &comparisons);
+    let sources = group_changed_nodes_by_link(graph, &comparisons);
 
     // The index gives candidates. Each must be opened to see whether it really may change.
     let mut candidates = find_candidates(&mut lookup, changed, graph, owner, &sources)?;
@@ -110,7 +110,7 @@ fn filter_reachable_candidates(
 /// The changed objects of a document, under each link by which other documents may depend on them.
 type SourcesByLink<'g> = BTreeMap<Link, Vec<&'g Node>>;
 
-fn collect_sources<'g>(graph: &'g Graph, comparisons: &[EarlierCopyComparison]) -> SourcesByLink<'g> {
+fn group_changed_nodes_by_link<'g>(graph: &'g Graph, comparisons: &[EarlierCopyComparison]) -> SourcesByLink<'g> {
     let mut sources = SourcesByLink::new();
     for (node, comparison) in graph.nodes().zip(comparisons) {
         if !comparison.must_propagate() {
@@ -312,7 +312,7 @@ fn open_previous_version(
     service: &Publisher,
     changed: ChangedDocument<'_>,
 ) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
-    let versions = service.catalog.versions(&changed.uuid())?;
+    let versions = service.catalog.load_version_history(&changed.uuid())?;
     match versions.into_iter().rfind(|record| record.object.version < changed.version()) {
         Some(record) if is_own_stix(&record) => open_stored_document(service, &record),
         _ => Ok(None),

@@ -93,7 +93,7 @@ pub(super) fn collect_context<'g>(
     }
 
     // Which other documents count depends on who owns this one, and since when.
-    let (owner, since) = lookup.find_owner_and_age(&uuid)?;
+    let (owner, since) = lookup.find_owner_and_first_stored(&uuid)?;
     let cause = match cause {
         Some(cause) if cause != uuid => lookup.find_document(&cause)?,
         _ => None,
@@ -104,7 +104,7 @@ pub(super) fn collect_context<'g>(
 
     // Add the objects that it depends on, and then the STIX marking definitions in use.
     collector.add_dependencies()?;
-    collector.add_definitions()?;
+    collector.add_definitions_and_answers()?;
     Ok(collector.context)
 }
 
@@ -182,23 +182,23 @@ impl ContextCollector<'_, '_, '_> {
     fn add_dependencies(&mut self) -> Result<(), StoreError> {
         let links = self.graph.dependencies();
         let mut found = DependencyDocuments::new();
-        self.find_documents(&links, &mut found)?;
+        self.select_linked_documents(&links, &mut found)?;
 
         // Also load the other versions of each object found, since a newer one may have different markings.
         let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_version_link(link));
         let others =
             versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
-        self.find_documents(&others, &mut found)?;
+        self.select_linked_documents(&others, &mut found)?;
 
         self.record_earlier_releases(&found)?;
         self.add_documents(found)
     }
 
     /// Adds the marking definitions that the document and its context refer to, and the reviewers' answers about them.
-    fn add_definitions(&mut self) -> Result<(), StoreError> {
+    fn add_definitions_and_answers(&mut self) -> Result<(), StoreError> {
         let links = BTreeSet::from_iter(self.definitions.iter().copied().flat_map(Link::to_versions));
         let mut found = DependencyDocuments::new();
-        self.find_documents(&links, &mut found)?;
+        self.select_linked_documents(&links, &mut found)?;
         self.add_documents(found)?;
 
         for definition in &self.definitions {
@@ -210,7 +210,7 @@ impl ContextCollector<'_, '_, '_> {
     }
 
     /// Adds to `found` a limited number of the other documents that have each link.
-    fn find_documents(&mut self, links: &BTreeSet<Link>, found: &mut DependencyDocuments) -> Result<(), StoreError> {
+    fn select_linked_documents(&mut self, links: &BTreeSet<Link>, found: &mut DependencyDocuments) -> Result<(), StoreError> {
         let Self { owner, graph, is_reassessed, .. } = *self;
         let mut selector =
             DocumentSelector { service: self.lookup.service, graph, owner, is_reassessed, selected: found };

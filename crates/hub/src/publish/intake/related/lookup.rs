@@ -31,14 +31,14 @@ impl StixDocumentHandle {
     /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
     pub(crate) fn has_id_in_set(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
         match &self.source {
-            StixDocumentSource::Request(content) => is_in_open_set(content, set, id),
+            StixDocumentSource::Request(content) => is_in_opened_document_set(content, set, id),
             StixDocumentSource::Stored(record) => is_in_stored_set(service, record, set, id),
         }
     }
 }
 
 /// Looks up an id in a document that is open already.
-fn is_in_open_set(content: &OpenedStixDocument, set: IdSet, id: &ObjectUuid) -> bool {
+fn is_in_opened_document_set(content: &OpenedStixDocument, set: IdSet, id: &ObjectUuid) -> bool {
     match set {
         IdSet::Independent => content.graph.independent_ids().contains(id),
         IdSet::Local => content.graph.marks_locally(id, &content.units),
@@ -122,15 +122,15 @@ impl<'s> StixLookup<'s> {
     }
 
     fn new_handle(&self, uuid: ObjectUuid, source: StixDocumentSource) -> Result<Rc<StixDocumentHandle>, StoreError> {
-        let (owner, since) = self.find_owner_and_age(&uuid)?;
+        let (owner, since) = self.find_owner_and_first_stored(&uuid)?;
         Ok(Rc::new(StixDocumentHandle { uuid, owner, since, source }))
     }
 
     /// The owner and age of a document. One that is not stored yet is the youngest.
-    pub(crate) fn find_owner_and_age(&self, uuid: &ObjectUuid) -> Result<(Owner, FirstStoredAt), StoreError> {
+    pub(crate) fn find_owner_and_first_stored(&self, uuid: &ObjectUuid) -> Result<(Owner, FirstStoredAt), StoreError> {
         let catalog = &self.service.catalog;
-        let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
-        Ok((catalog.owner_or_claimant(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
+        let since = catalog.load_version_history(uuid)?.first().map(|first| (first.stored, first.object.index));
+        Ok((catalog.find_owner_or_claimant(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
     pub(crate) fn find_document(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<StixDocumentHandle>>, StoreError> {
@@ -159,7 +159,7 @@ impl<'s> StixLookup<'s> {
     ) -> Result<(), StoreError> {
         // Ask the index for the stored documents of all links at once.
         let catalog = &self.service.catalog;
-        let indexed_ids = self.find_indexed_ids(links, except)?;
+        let indexed_ids = self.find_indexed_ids_caching_misses(links, except)?;
         let indexed_links = Vec::from_iter(links.iter().copied().filter(|link| indexed_ids.contains(&link.id)));
         let mut stored: HashMap<_, _> =
             indexed_links.iter().copied().zip(catalog.find_documents_per_link(&indexed_links)?).collect();
@@ -189,12 +189,12 @@ impl<'s> StixLookup<'s> {
     }
 
     /// The ids among `links` to which a live document other than `except` may be linked. Remembers those without one.
-    fn find_indexed_ids(
+    fn find_indexed_ids_caching_misses(
         &mut self,
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let ids = self.list_ids_to_search(links, except);
+        let ids = self.refresh_cache_and_list_ids(links, except);
 
         let mut indexed_ids = BTreeSet::new();
         for (id, documents) in ids.iter().zip(self.service.catalog.find_documents_per_id(&ids)?) {
@@ -213,7 +213,7 @@ impl<'s> StixLookup<'s> {
     }
 
     /// The distinct ids among `links`, without those that are remembered to have no document other than `except`.
-    fn list_ids_to_search(&mut self, links: &BTreeSet<Link>, except: &ObjectUuid) -> Vec<ObjectUuid> {
+    fn refresh_cache_and_list_ids(&mut self, links: &BTreeSet<Link>, except: &ObjectUuid) -> Vec<ObjectUuid> {
         // What is remembered holds only while the same document is left out.
         if self.unlinked_except != Some(*except) {
             self.unlinked_except = Some(*except);
@@ -250,7 +250,7 @@ impl<'s> StixLookup<'s> {
         mut visit: impl FnMut(usize, &Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         let service = self.service;
-        let stored = service.catalog.link_variant_terms(link)?;
+        let stored = service.catalog.load_link_variant_terms(link)?;
         let unstored = match self.unstored_variants.get(&link) {
             Some(variants) => variants.values().cloned().collect(),
             None => Vec::new(),

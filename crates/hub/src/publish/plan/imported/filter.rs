@@ -157,7 +157,7 @@ impl<'a> ImportFilter<'a> {
             UnitClassification::classify_units(&object.units, format.schema())
                 .ok_or_else(|| unusable_error("the object has no top-level unit"))?;
         let objections =
-            Vec::from_iter(classes.into_iter().map(|class| self.rejection_reason(class, &principal, &situation)));
+            Vec::from_iter(classes.into_iter().map(|class| self.find_rejection_reason(class, &principal, &situation)));
         if let Some(Some(objection)) = objections.get(container) {
             return Err(forbidden_error(objection));
         }
@@ -182,7 +182,7 @@ impl<'a> ImportFilter<'a> {
     }
 
     /// The reason to reject units of a class, if any. A rule that requires review also rejects, as there is no envelope to queue.
-    fn rejection_reason(
+    fn find_rejection_reason(
         &self,
         mut class: MarkingClass,
         origin: &HubPrincipal,
@@ -286,7 +286,7 @@ impl<'a> ImportFilter<'a> {
                 Cow::Borrowed(_) => whole,
             };
 
-        let accepted = redacted.without_erased_values(self.service).map_err(unusable_error)?;
+        let accepted = redacted.redact_erased_values(self.service).map_err(unusable_error)?;
         self.recompute_marking(accepted)
     }
 

@@ -19,8 +19,8 @@ use cresset_protocol::object::view::{VerifiedView, ViewError};
 use cresset_provenance::StoreError;
 
 use crate::catalog::stored_view::{self, StoredViewError};
-use crate::catalog::views::to_planned_order;
-use crate::publish::erasure::redaction::{RedactedView, has_value};
+use crate::catalog::views::reorder_container_first;
+use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
 use crate::publish::{ForeignView, PublishError, Publisher};
 
 /// Decides whether a view keeps a unit (given with its index) or one of its fields.
@@ -36,15 +36,15 @@ impl ForeignView {
         let (share, mut rest) = stored_view::split_share_and_payload(stored)?;
         let mut payload = Vec::new();
         rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
-        let withdrawn_copies = service.catalog.withdrawn_copies(&share.uuid, share.version)?.len();
+        let withdrawn_copies = service.catalog.load_withdrawn_copies(&share.uuid, share.version)?.len();
         Ok(Self { withdrawn_copies, ..Self::read(service, &share, payload)? })
     }
 
     /// Removes locally erased values. If nothing would remain, returns the view unchanged, and the suppression list rejects it.
-    pub(super) fn without_erased_values(self, service: &Publisher) -> Result<Self, StoredViewError> {
+    pub(super) fn redact_erased_values(self, service: &Publisher) -> Result<Self, StoredViewError> {
         let matcher = service.suppressions.erased_values();
         let formats = &service.catalog.formats;
-        if has_value(formats, &self.view, &matcher)
+        if contains_matching_value(formats, &self.view, &matcher)
             && let Some(rest) = RedactedView::new(formats, &self.view, &self.payload, &matcher)
         {
             return Self::read(service, self.view.share(), rest.payload);
@@ -55,7 +55,7 @@ impl ForeignView {
     /// The object for policy evaluation. Its digest identifies this view and is never recorded.
     pub(super) fn to_object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
         let share = self.view.share();
-        let units = to_planned_order(self.view.units());
+        let units = reorder_container_first(self.view.units());
         let container = units.first().filter(|unit| unit.kind == UnitKind::Container);
         let marking = container.map(|unit| unit.marking.clone()).ok_or(PlanError::NoContainer)?;
 

@@ -89,7 +89,7 @@ pub(crate) fn plan_imports(
 }
 
 /// Notes in each plan whether its object is on the suppression list, apart from the exempt withdrawals.
-pub(crate) fn flag_suppressed_imports(
+pub(crate) fn flag_suppressed_and_schedule_withdrawals(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     is_exempt: suppressed::SuppressionExemption<'_>,

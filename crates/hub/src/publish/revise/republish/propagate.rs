@@ -97,7 +97,7 @@ fn choose_scope_and_record_progress(
     response: &PublishResponse,
 ) -> PropagationScope {
     // Documents from concurrent requests were marked without knowledge of each other.
-    let Some(stored) = find_stored_if_alone(service, before, response) else {
+    let Some(stored) = list_stored_versions_unless_concurrent(service, before, response) else {
         return PropagationScope::ItselfAndDependents;
     };
 
@@ -109,7 +109,7 @@ fn choose_scope_and_record_progress(
 }
 
 /// The local STIX versions that changed since `before`. `None` unless they all evidently belong to this request.
-fn find_stored_if_alone(service: &Publisher, before: Cursor, response: &PublishResponse) -> Option<Vec<ObjectRef>> {
+fn list_stored_versions_unless_concurrent(service: &Publisher, before: Cursor, response: &PublishResponse) -> Option<Vec<ObjectRef>> {
     let own_uuids: BTreeSet<String> = response.objects.iter().map(|object| object.uuid.clone()).collect();
     let page = service.catalog.changes_after(before, CONCURRENT_MAX + own_uuids.len()).next_page().ok()?;
     if page.more {
@@ -157,7 +157,7 @@ pub(super) fn propagate_review_answer(
     let _propagation_lock = service.related.propagation_locks.lock(waiting.clone());
     let queue =
         waiting.into_iter().map(|document| PropagationTask { document, cause: definition, index: u64::MAX }).collect();
-    process_propagation_queue(service, queue).map(drop)
+    update_markings_of_queued_documents(service, queue).map(drop)
 }
 
 fn format_document_list(documents: &BTreeSet<ObjectUuid>) -> String {
@@ -185,7 +185,7 @@ fn propagate_markings(
     // Both the publish request and a background task call this for the same version. Whichever comes second waits,
     // and reuses the result.
     let _propagation_lock = service.related.propagation_locks.lock([uuid].into());
-    if let Some(changed) = find_earlier_result(service, &new.object) {
+    if let Some(changed) = find_cached_propagation_result(service, &new.object) {
         return Ok(changed);
     }
 
@@ -195,14 +195,14 @@ fn propagate_markings(
         queue.push_back(PropagationTask { document: uuid, cause: uuid, index });
     }
     queue_dependents(service, new, &mut queue)?;
-    let changed = process_propagation_queue(service, queue)?;
+    let changed = update_markings_of_queued_documents(service, queue)?;
 
     mark_version_propagated(service, new.object, &changed);
     Ok(changed)
 }
 
 /// The documents that a version has changed, if it has been propagated already.
-fn find_earlier_result(service: &Publisher, version: &ObjectRef) -> Option<BTreeSet<ObjectUuid>> {
+fn find_cached_propagation_result(service: &Publisher, version: &ObjectRef) -> Option<BTreeSet<ObjectUuid>> {
     // A thread that has just created this version marks it as done before it releases the lock.
     let _marking_lock = service.related.marking_locks.lock([version.uuid].into());
     service.related.progress.lock().done.get(version).cloned()
@@ -231,7 +231,7 @@ fn queue_dependents(
 }
 
 /// Re-marks the queued documents and, transitively, the dependents of those that change.
-fn process_propagation_queue(
+fn update_markings_of_queued_documents(
     service: &Publisher,
     mut queue: VecDeque<PropagationTask>,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
@@ -385,7 +385,7 @@ fn publish_next_version(
             dispatch::publish_as_service(service, &ReleaseRequest { hold_s: None, ..request })?
         }
         MarkingChange::Stricter | MarkingChange::Mixed => {
-            release_stricter_version(service, uuid, &native, &parameters)?
+            release_stricter_version_or_recall(service, uuid, &native, &parameters)?
         }
     };
     tracing::info!(object = %uuid.hyphenated(), ?change, "updated the markings of a stored STIX document");
@@ -394,7 +394,7 @@ fn publish_next_version(
 
 /// Releases a stricter version at once. If that is blocked, for example by a missing approval, the version goes to nobody, because
 /// the restriction cannot wait.
-fn release_stricter_version(
+fn release_stricter_version_or_recall(
     service: &Publisher,
     uuid: &ObjectUuid,
     native: &Arc<Vec<u8>>,

@@ -17,7 +17,7 @@ impl Publisher {
     /// Lets an operator lift restrictions that STIX documents once inherited, and that nothing stored justifies any
     /// more. Recomputes the handling rules of `documents` (by default all of ours) from scratch, and republishes
     /// the less restricted ones to their recipients. A dry run only reports them. Blocks the thread.
-    pub fn reassess_markings(
+    pub fn reassess_markings_and_republish(
         &self,
         user: u32,
         documents: Option<Vec<ObjectUuid>>,

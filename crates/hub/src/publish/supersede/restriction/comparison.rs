@@ -68,7 +68,7 @@ impl Content {
 }
 
 /// Everything that can happen between versions with these numbers of classes.
-pub(super) fn possible_transitions(before: usize, now: usize) -> impl Iterator<Item = Transition> {
+pub(super) fn enumerate_possible_transitions(before: usize, now: usize) -> impl Iterator<Item = Transition> {
     (0..).take(before).flat_map(move |from| {
         let targets = (0..).take(now).map(|class| BTreeSet::from([class]));
         targets.chain([BTreeSet::new()]).map(move |to| Transition { from, to })

@@ -4,7 +4,7 @@ use cresset_protocol::ids::NodeHash;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_provenance::{AppendResponse, NewLeaf, Store, StoreError};
 
-use crate::catalog::ownership::own_versions;
+use crate::catalog::ownership::load_own_versions;
 use crate::catalog::superseded::{self, SupersededScope};
 use crate::catalog::views::ReleasedView;
 use crate::log::{is_durable, supersession};
@@ -18,7 +18,7 @@ pub(crate) fn find_views_to_supersede(
     service: &Publisher,
     scope: &SupersededScope,
 ) -> Result<Vec<ReleasedView>, StoreError> {
-    let mut copies = own_versions(&service.catalog, &scope.uuid)?;
+    let mut copies = load_own_versions(&service.catalog, &scope.uuid)?;
     copies.retain(|copy| copy.object.version <= scope.here);
     if let Some(logged) = SupersededScope::load_logged(&service.store, &service.log.id, &scope.uuid)?
         && logged.here <= scope.here
@@ -27,15 +27,15 @@ pub(crate) fn find_views_to_supersede(
     }
 
     let mut views = Vec::new();
-    for view in service.catalog.views_of_copies(&copies)?.into_iter().rev() {
-        if scope.requires_leaf_for_view(&view) && !is_logged(&service.store, &view.leaf.leaf)? {
+    for view in service.catalog.load_views_of_copies(&copies)?.into_iter().rev() {
+        if scope.requires_leaf_for_view(&view) && !has_supersession_or_withdrawal(&service.store, &view.leaf.leaf)? {
             views.push(view);
         }
     }
     Ok(views)
 }
 
-fn is_logged(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
+fn has_supersession_or_withdrawal(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
     // A restore loses the idempotency keys, but the log is read again.
     if superseded::is_superseded_or_withdrawn(store, view)?
         || store.published_leaf(&supersession::idempotency_key(view))?.is_some()
@@ -138,10 +138,10 @@ fn journal_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves
     let is_finished =
         leaves == Leaves::Signed && earlier == SupersededScope::load_logged(store, &service.log.id, &scope.uuid)?;
     if is_finished {
-        return store.cursors.change_cursors([scope.decided_row(), scope.logged_row(&service.log.id)]);
+        return store.cursors.change_cursors([scope.build_decided_scope_row(), scope.build_logged_scope_row(&service.log.id)]);
     }
 
-    store.cursors.change_cursors([scope.decided_row()])?;
+    store.cursors.change_cursors([scope.build_decided_scope_row()])?;
     service.superseding.notify_one();
     Ok(())
 }

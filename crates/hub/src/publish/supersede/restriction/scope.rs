@@ -13,17 +13,17 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::comparison::{Content, Depth, Transition, possible_transitions};
+use super::comparison::{Content, Depth, Transition, enumerate_possible_transitions};
 use super::leaves::find_views_to_supersede;
 use crate::catalog::Catalog;
-use crate::catalog::ownership::{load_release_tables, own_versions};
+use crate::catalog::ownership::{load_release_tables, load_own_versions};
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
-use crate::catalog::views::to_planned_order;
+use crate::catalog::views::reorder_container_first;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::derived::find_missing_restriction;
 use crate::publish::supersede::notices;
-use crate::publish::versions::narrowing::classes_by_hub;
+use crate::publish::versions::narrowing::group_released_classes_by_hub;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Records in a plan what it would do to earlier versions, without executing it.
@@ -55,7 +55,7 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
     }
 
     // Only an earlier version that has not expired can be superseded.
-    let copies = own_versions(catalog, &object.uuid)?;
+    let copies = load_own_versions(catalog, &object.uuid)?;
     let Some(previous) = copies.last() else { return Ok(None) };
     let version = previous.object.version;
     let has_expired = previous.retain_until.is_some_and(|time| time <= service.log.now());
@@ -125,7 +125,7 @@ struct EarlierRelease {
 
 impl EarlierRelease {
     fn from_table(table: ReleaseAudit) -> Self {
-        Self { unit_classes: table.unit_classes().collect(), given: classes_by_hub(&table), classes: table.classes }
+        Self { unit_classes: table.unit_classes().collect(), given: group_released_classes_by_hub(&table), classes: table.classes }
     }
 
     /// Stands in for a lost decision table: each of `hubs` may have all of the copy. `None` if the copy is unreadable too.
@@ -134,7 +134,7 @@ impl EarlierRelease {
         let classes = BTreeSet::from_iter(view.units().markings().map(MarkingClass::from));
         let numbers = BTreeMap::from_iter(classes.iter().zip(0u32..));
 
-        let units = to_planned_order(view.units());
+        let units = reorder_container_first(view.units());
         let unit_classes = units.iter().filter_map(|unit| numbers.get(&MarkingClass::from(&unit.marking)).copied());
         Ok(Some(Self {
             unit_classes: unit_classes.collect(),
@@ -165,7 +165,7 @@ impl<'a> Successor<'a> {
         let snapshot = service.membership.snapshot();
 
         // Peers keep the envelope of an announced view, so its recipients can fetch it again.
-        let mut unrecoverable = classes_by_hub(&plan.audit);
+        let mut unrecoverable = group_released_classes_by_hub(&plan.audit);
         let announced = collect_recipients_by_mode(planned, DeliveryMode::Audience);
         unrecoverable.retain(|hub, _| !announced.contains(hub));
 
@@ -176,12 +176,12 @@ impl<'a> Successor<'a> {
 
         let now = service.log.now();
         let mut successor = Self { catalog: &service.catalog, planned, now, is_announced, unrecoverable, concealed };
-        successor.add_earlier_holders(&snapshot);
+        successor.add_unrecoverable_earlier_holders(&snapshot);
         successor
     }
 
     /// Adds the hubs that are left with an earlier version, and get at most a notice.
-    fn add_earlier_holders(&mut self, snapshot: &MembershipSnapshot) {
+    fn add_unrecoverable_earlier_holders(&mut self, snapshot: &MembershipSnapshot) {
         let classes = &self.planned.plan.audit.classes;
         let has_red = classes.iter().any(|class| class.tlp == Tlp::Red);
         for holders in &self.planned.earlier_holders {
@@ -261,10 +261,10 @@ impl<'a> Successor<'a> {
 
         // If the copy cannot be compared, assume the worst.
         match self.find_transitions(copy, release)? {
-            Some(actual) => actual.iter().for_each(|transition| self.apply_transition(release, transition, effect)),
+            Some(actual) => actual.iter().for_each(|transition| self.accumulate_effect_of_transition(release, transition, effect)),
             None => {
-                for transition in possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
-                    self.apply_transition(release, &transition, effect);
+                for transition in enumerate_possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
+                    self.accumulate_effect_of_transition(release, &transition, effect);
                 }
             }
         }
@@ -274,8 +274,8 @@ impl<'a> Successor<'a> {
     /// Whether any move of content between the marking classes of the two versions would be a restriction.
     fn may_restrict_release(&self, release: &EarlierRelease) -> bool {
         let mut worst_case = Effect::default();
-        for transition in possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
-            self.apply_transition(release, &transition, &mut worst_case);
+        for transition in enumerate_possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
+            self.accumulate_effect_of_transition(release, &transition, &mut worst_case);
             if worst_case.is_restriction() {
                 return true;
             }
@@ -297,7 +297,7 @@ impl<'a> Successor<'a> {
         let formats = &self.catalog.formats;
         let depth = if self.is_announced && self.unrecoverable.is_empty() { Depth::Values } else { Depth::Texts };
         let classes = release.unit_classes.iter().copied();
-        let before = Content::from_units(formats.schema(&copy.format), &to_planned_order(view.units()), classes, depth);
+        let before = Content::from_units(formats.schema(&copy.format), &reorder_container_first(view.units()), classes, depth);
         drop(view);
 
         let object = &self.planned.parsed.object;
@@ -306,7 +306,7 @@ impl<'a> Successor<'a> {
         Ok(Some(before.find_transitions_to(&now)))
     }
 
-    fn apply_transition(&self, release: &EarlierRelease, transition: &Transition, effect: &mut Effect) {
+    fn accumulate_effect_of_transition(&self, release: &EarlierRelease, transition: &Transition, effect: &mut Effect) {
         let Some(before) = release.classes.get(transition.from as usize) else { return };
         let is_dropped = transition.to.is_empty();
         let mut classes = transition.to.iter().filter_map(|class| self.planned.plan.audit.classes.get(*class as usize));

@@ -52,7 +52,7 @@ fn has_asn_column(columns: &[Column], sample: &[Vec<String>]) -> bool {
 
 /// A sinkhole's log names the malware and both ends of each connection.
 fn is_sinkhole_log(columns: &[Column]) -> bool {
-    let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == ColumnMeaning::Victim);
+    let networks = || columns.iter().filter(|column| column.holds_machines_or_mailboxes() || column.meaning == ColumnMeaning::Victim);
     any_header_has_word(columns, "malware botnet family")
         && networks().any(Column::is_destination)
         && networks().any(|column| !column.is_destination())
@@ -75,13 +75,13 @@ fn ends_with_country_code(cell: &str) -> bool {
 }
 
 /// Finds categories and dates under other headers, or under none.
-pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<String>]) {
-    find_category_columns(columns, sample);
-    find_date_columns(columns, sample);
+pub(super) fn mark_category_and_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+    mark_category_columns(columns, sample);
+    mark_date_columns(columns, sample);
 }
 
 /// Marks the columns whose cells name kinds of threat or roles of hosts.
-fn find_category_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+fn mark_category_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let has_category = columns.iter().any(|column| column.is_category);
     for (index, column) in columns.iter_mut().enumerate() {
         let is_unknown = column.decided_by == "unknown";
@@ -103,7 +103,7 @@ fn is_host_role(cell: &str) -> bool {
 }
 
 /// Finds dates by their content, unless the table already has a column of dates.
-fn find_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+fn mark_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let date_meanings = [ColumnMeaning::Date, ColumnMeaning::FirstSeen, ColumnMeaning::LastSeen];
     if columns.iter().any(|column| date_meanings.contains(&column.meaning)) {
         return;
@@ -120,14 +120,14 @@ fn find_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 }
 
 /// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
-pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<String>]) {
+pub(super) fn mark_range_and_contact_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     if (0..columns.len()).any(|index| most_cells_match(sample, index, &cell::starts_with_address_or_network)) {
-        find_range_columns(columns, sample);
+        mark_range_columns(columns, sample);
         ignore_prefix_and_contact_columns(columns, sample);
     }
 }
 
-fn find_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+fn mark_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let has_addresses = |at: usize| most_cells_match(sample, at, &cell::starts_with_address_or_network);
     for at in 0..columns.len() {
         if let Some([start, end]) = columns.get_mut(at..at + 2)

@@ -21,21 +21,21 @@ pub(in crate::file_intake::list) fn infer_columns(
 ) -> Result<Vec<Column>, IntakeError> {
     let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
 
-    feeds::find_categories_and_dates(&mut columns, sample);
-    feeds::find_networks_and_contacts(&mut columns, sample);
-    find_type_column(&mut columns, sample);
-    infer_from_other_columns(&mut columns, sample);
+    feeds::mark_category_and_date_columns(&mut columns, sample);
+    feeds::mark_range_and_contact_columns(&mut columns, sample);
+    mark_type_and_valueless_columns(&mut columns, sample);
+    reclassify_non_indicator_host_columns(&mut columns, sample);
     apply_choices(&mut columns, choices)?;
 
     let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
     if !columns.iter().any(is_main) {
-        select_value_columns_by_content(&mut columns, sample);
+        mark_value_columns_by_content(&mut columns, sample);
     }
     Ok(columns)
 }
 
 /// Finds the column of types by its cells. Under `Indicator,Data,Note`, the `Indicator` column has types, not values.
-fn find_type_column(columns: &mut [Column], sample: &[Vec<String>]) {
+fn mark_type_and_valueless_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     if columns.iter().any(|column| column.meaning == ColumnMeaning::Type) {
         return;
     }
@@ -90,17 +90,17 @@ fn apply_choices(columns: &mut [Column], choices: &[ColumnChoice]) -> Result<(),
 }
 
 /// Finds the columns whose hosts are more likely victims or sources than indicators.
-fn infer_from_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+fn reclassify_non_indicator_host_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
     let has_generic = any(&|column| column.meaning == ColumnMeaning::Values(TypeHint::Any) && !column.is_hostile);
     let has_header = |list: &str| any(&|column| has_any_word(&column.words, list));
     let is_scan = has_header(SCAN_HEADERS)
         || has_header("cve") && has_header("port")
         || has_header("risk") && has_header("protocol");
-    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any_word(&column.words, SOURCES)))
-        || any(&|column| column.is_network() && !column.is_destination()) && is_abuse_report(columns, sample);
+    let is_flow = any(&|column| column.holds_machines_or_mailboxes() && (column.is_hostile || has_any_word(&column.words, SOURCES)))
+        || any(&|column| column.holds_machines_or_mailboxes() && !column.is_destination()) && is_abuse_report(columns, sample);
 
-    for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
+    for column in columns.iter_mut().filter(|column| column.holds_machines_or_mailboxes() && !column.is_hostile) {
         if is_scan && !has_generic || is_flow && has_any_word(&column.words, DESTINATIONS) {
             column.set_meaning(ColumnMeaning::Victim, "other columns");
         } else if has_generic {
@@ -111,7 +111,7 @@ fn infer_from_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
-fn select_value_columns_by_content(columns: &mut [Column], sample: &[Vec<String>]) {
+fn mark_value_columns_by_content(columns: &mut [Column], sample: &[Vec<String>]) {
     let mut selected = find_unknown_columns(columns, sample, is_unambiguous_value_cell);
     let plain = find_unknown_columns(columns, sample, begins_with_indicator);
 
@@ -123,7 +123,7 @@ fn select_value_columns_by_content(columns: &mut [Column], sample: &[Vec<String>
     }
 
     for index in selected {
-        select_value_column(columns, sample, index);
+        mark_value_or_range_columns(columns, sample, index);
     }
 }
 
@@ -152,7 +152,7 @@ fn begins_with_indicator(text: &str) -> bool {
 }
 
 /// Marks a column as values, and the next one as the ends of ranges if each row's pair forms a network.
-fn select_value_column(columns: &mut [Column], sample: &[Vec<String>], index: usize) {
+fn mark_value_or_range_columns(columns: &mut [Column], sample: &[Vec<String>], index: usize) {
     let is_range = |row: &Vec<String>| matches!(row.get(index..index + 2), Some([start, end]) if range::cells_form_one_network(start, end));
     if let Some(next) = columns.get_mut(index + 1)
         && sample.iter().all(is_range)

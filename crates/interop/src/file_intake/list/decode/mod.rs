@@ -14,7 +14,7 @@ mod xml;
 pub(super) use document::DecodedFile;
 pub(crate) use document::ListFileKind;
 
-use super::cell::shorten_name;
+use super::cell::sanitise_and_shorten_name;
 use super::labels::find_sign_in_other_code_page;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::formats::extract::mail::{self, MimePartRole};
@@ -22,7 +22,7 @@ use crate::formats::extract::{
     self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html, is_pdf,
     is_zip,
 };
-use crate::formats::intake::{self, IntakeError, is_empty_json_or_xml};
+use crate::formats::intake::{self, IntakeError, is_blank_or_json_or_xml};
 use document::too_much_text_error;
 
 /// Maximum number of attachments, messages and archive members in one file.
@@ -42,7 +42,7 @@ pub(crate) fn is_archive_document_or_mail(file: &[u8]) -> bool {
 
 /// Whether JSON or XML is n6, STIX 1 or OpenIOC.
 pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
-    n6::is_n6(text) || xml::root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
+    n6::is_n6(text) || xml::parse_root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
 }
 
 /// Decodes one file with all that is in it, within one set of limits.
@@ -77,10 +77,10 @@ impl Decoder {
         } else {
             self.decode_text_file(file, declared)?
         };
-        self.count_text_bytes(document)
+        self.count_text_against_limits(document)
     }
 
-    fn count_text_bytes(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
+    fn count_text_against_limits(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
         self.text_bytes += document.sheets.iter().map(|sheet| sheet.text.len()).sum::<usize>();
         self.text_bytes += document.metadata.iter().map(|piece| piece.text.len()).sum::<usize>();
         self.check_limits().map(|()| document)
@@ -105,7 +105,7 @@ impl Decoder {
     ) -> Result<DecodedFile, IntakeError> {
         self.files += 1;
         self.depth += 1;
-        let decoded = self.unpack(file).and_then(|file| self.decode_file(&file, declared));
+        let decoded = self.unpack_and_check_nested_file(file).and_then(|file| self.decode_file(&file, declared));
         self.depth -= 1;
         self.check_limits()?;
 
@@ -115,13 +115,13 @@ impl Decoder {
         });
 
         if RULE_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending)) {
-            self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", shorten_name(name)));
+            self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", sanitise_and_shorten_name(name)));
             std::mem::take(&mut document.sheets).into_iter().for_each(|sheet| document.add_hidden_text(sheet.text));
         }
         Ok(DecodedFile { name: name.to_owned(), ..document })
     }
 
-    fn unpack(&mut self, file: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+    fn unpack_and_check_nested_file(&mut self, file: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
         if self.depth > DEPTH_MAX {
             return Err(IntakeError::new(format!("it is nested in more than {DEPTH_MAX} files"), BY_ITSELF));
         }
@@ -142,12 +142,12 @@ impl Decoder {
     }
 
     fn hold_for_unreadable_part(&mut self, name: &str, cause: &dyn std::fmt::Display) {
-        self.holds.push(format!("`{}` cannot be read ({cause})", shorten_name(name)));
+        self.holds.push(format!("`{}` cannot be read ({cause})", sanitise_and_shorten_name(name)));
     }
 
     /// Decodes a file that is text: structured records, a mail, HTML or plain lines.
     fn decode_text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
-        let text = self.convert_to_utf8(file, declared.or_else(|| xml::declared_code_page(file)));
+        let text = self.convert_to_utf8(file, declared.or_else(|| xml::parse_declared_code_page(file)));
 
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
@@ -180,17 +180,17 @@ impl Decoder {
             let html = html::extract_text(&text).map_err(|reason| unreadable_error("HTML", reason))?;
             document.add_visible_sheet("", html.text);
             document.add_hidden_text(html.hidden);
-        } else if self.depth > 0 && !text.trim().is_empty() && is_empty_json_or_xml(text.as_bytes()) {
+        } else if self.depth > 0 && !text.trim().is_empty() && is_blank_or_json_or_xml(text.as_bytes()) {
             // Read as lines, a MISP event or a STIX bundle would lose its markings.
             return Err(IntakeError::new("it is JSON or XML that has to be published by itself", BY_ITSELF));
         } else {
-            self.hold_if_encoded(&text);
+            self.hold_if_encoded_or_structured(&text);
             document.add_visible_sheet("", text);
         }
         Ok(document)
     }
 
-    fn hold_if_encoded(&mut self, text: &str) {
+    fn hold_if_encoded_or_structured(&mut self, text: &str) {
         let reason = extract::detect_encoded_content(text)
             .or(extract::declares_quoted_printable(text).then_some(ExtractionError::Embedded));
         self.holds.extend(reason.map(|reason| format!("a part of the text cannot be decoded ({reason})")));
@@ -212,7 +212,7 @@ impl Decoder {
         let text = match LegacyText::from_bytes(bytes) {
             None => String::from_utf8_lossy(bytes),
             Some(legacy) => {
-                let code_page = self.code_page.or(declared).unwrap_or_else(|| self.detect_code_page(&legacy));
+                let code_page = self.code_page.or(declared).unwrap_or_else(|| self.detect_and_report_code_page(&legacy));
                 self.holds.extend(find_sign_in_other_code_page(&legacy, code_page));
                 code_page.decode(bytes).into()
             }
@@ -221,12 +221,12 @@ impl Decoder {
         text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
     }
 
-    fn detect_code_page(&mut self, legacy: &LegacyText<'_>) -> CodePage {
+    fn detect_and_report_code_page(&mut self, legacy: &LegacyText<'_>) -> CodePage {
         let extract::CodePageGuess { code_page, rival } = legacy.detect_code_page();
         self.notes
             .push(format!("the file is not UTF-8 and was read as {code_page}; `--encoding` names another code page"));
         if let Some(rival) = rival {
-            let [one, other] = legacy.find_first_difference([code_page, rival]).map(|text| shorten_name(text.trim()));
+            let [one, other] = legacy.find_first_difference([code_page, rival]).map(|text| sanitise_and_shorten_name(text.trim()));
             let cause = format!("its encoding is unclear: it says `{one}` in {code_page}, and `{other}` in {rival}");
             let hint = "name the right one, as in `--encoding windows-1250`, or save the file as UTF-8";
             self.uncertain_code_page.get_or_insert(IntakeError::new(cause, hint));
@@ -261,7 +261,7 @@ impl Decoder {
     ) -> Result<DecodedFile, IntakeError> {
         let metadata = self.extract_text("Word document", file)?.other;
         let xml = archive
-            .inflate(body, &mut self.inflated_left)
+            .decompress_member_within_budget(body, &mut self.inflated_left)
             .map_err(|reason| unreadable_error("Word document", reason))?;
         let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
         word::decode_document(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
@@ -277,7 +277,7 @@ impl Decoder {
             if base_name.is_empty() || name.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&base_name) {
                 continue;
             }
-            let file = match archive.inflate(index, &mut self.inflated_left) {
+            let file = match archive.decompress_member_within_budget(index, &mut self.inflated_left) {
                 Ok(file) if file.len() <= LIST_BYTES_MAX => file,
                 Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text_error()),
                 Err(reason) => return Err(unreadable_error("ZIP archive", reason)),
@@ -299,9 +299,9 @@ impl Decoder {
             return Err(unreadable_error("PDF document", ExtractionError::Damaged));
         }
         let content = self.extract_text("PDF document", file)?;
-        let text = pdf::join_wrapped_values(&content.body.join("\n"));
+        let text = pdf::join_wrapped_values_and_sentences(&content.body.join("\n"));
         self.holds.extend(pdf::find_misaligned_row(&text).map(|row| {
-            let row = shorten_name(&row.replace('\t', " "));
+            let row = sanitise_and_shorten_name(&row.replace('\t', " "));
             format!("a table of the PDF names victims or labels, and the columns of `{row}` are unclear")
         }));
         let mut document = DecodedFile { metadata: content.other, ..DecodedFile::new(ListFileKind::Pdf) };
@@ -323,7 +323,7 @@ impl Decoder {
 
     /// Decodes one mail. Its attachments and the messages that it quotes become nested files.
     fn decode_mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        let mail = mail::read(file).map_err(|reason| unreadable_error("mail", reason))?;
+        let mail = mail::parse_message(file).map_err(|reason| unreadable_error("mail", reason))?;
         let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
         document.subject = mail.subject;
 
@@ -363,7 +363,7 @@ impl Decoder {
                 if part.is_html {
                     text = self.extract_visible_and_hidden_text(&text, document)?;
                 }
-                self.hold_if_encoded(&text);
+                self.hold_if_encoded_or_structured(&text);
 
                 match role {
                     MimePartRole::Body => body.extend([&text, "\n"]),
@@ -400,7 +400,7 @@ impl Decoder {
             let mut quoted = DecodedFile { name, subject: message.subject, ..DecodedFile::new(ListFileKind::Mail) };
             quoted.add_visible_sheet("", message.text);
             self.files += 1;
-            document.children.push(self.count_text_bytes(quoted)?);
+            document.children.push(self.count_text_against_limits(quoted)?);
         }
         Ok(())
     }

@@ -30,7 +30,7 @@ pub(super) fn convert_terms_to_table(root: &XmlElement) -> Result<RecordTable<5>
     let mut records = RecordTable::new(["type", "value", "comment", "time", "to_ids"]);
     let time = root.attribute("last-modified").unwrap_or_default();
 
-    let mut left_out = root.descendants().filter(|element| element.name == "IndicatorItem").count();
+    let mut left_out = root.self_and_descendants().filter(|element| element.name == "IndicatorItem").count();
     let mut substrings = 0;
     for term in list_sufficient_terms(root) {
         let Some(kind) = find_indicator_type(term) else { continue };
@@ -82,7 +82,7 @@ fn find_indicator_type(term: &XmlElement) -> Option<&'static str> {
 /// Collects the texts around the values, which may hold labels.
 fn collect_metadata(root: &XmlElement, metadata: &mut Vec<TextFragment>) {
     metadata.extend(root.attributes.iter().map(|(name, value)| TextFragment::property(name, value)));
-    for element in root.descendants().filter(|element| element.name != "Content") {
+    for element in root.self_and_descendants().filter(|element| element.name != "Content") {
         let name = element.attribute("rel").or_else(|| element.attribute("name")).unwrap_or(&element.name);
         let text = if element.name == "param" { element.text_at("value") } else { element.text.trim() };
         if !text.is_empty() {

@@ -23,7 +23,7 @@ pub(super) fn has_eof_marker(file: &[u8]) -> bool {
 }
 
 /// Joins hashes, names and URLs that continue in the next line. Their halves would be wrong indicators.
-pub(super) fn join_wrapped_values(text: &str) -> String {
+pub(super) fn join_wrapped_values_and_sentences(text: &str) -> String {
     let mut lines = text.lines().map(strip_whitespace_and_bullets);
     let mut joined = String::with_capacity(text.len());
     let mut expects_sha256 = false;

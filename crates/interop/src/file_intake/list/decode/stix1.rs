@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::document::RecordTable;
 use super::xml::XmlElement;
-use crate::file_intake::list::cell::shorten_name;
+use crate::file_intake::list::cell::sanitise_and_shorten_name;
 use crate::formats::extract::{TextFragment, TextLocation};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs;
@@ -40,7 +40,7 @@ pub(super) fn convert_package_to_table(
 ) -> Result<RecordTable<7>, IntakeError> {
     let mut package = Stix1PackageReader {
         records: RecordTable::new(["type", "value", "comment", "tlp", "time", "valid_until", "to_ids"]),
-        by_id: root.descendants().filter_map(|element| Some((element.attribute("id")?, element))).collect(),
+        by_id: root.self_and_descendants().filter_map(|element| Some((element.attribute("id")?, element))).collect(),
         operands: HashSet::new(),
         holds,
         visited_bytes: 0,
@@ -48,7 +48,7 @@ pub(super) fn convert_package_to_table(
     };
     package.record_expression_operands(root);
     package.read_element(root, None)?;
-    let objects = root.descendants().filter(|element| element.name == "Properties").count();
+    let objects = root.self_and_descendants().filter(|element| element.name == "Properties").count();
     let left_out = objects.saturating_sub(package.used.len());
     package.records.add_count_note("STIX observables that are not plain indicators, and not shared", left_out);
     Ok(package.records)
@@ -74,7 +74,7 @@ impl<'e> Stix1PackageReader<'e> {
         let is_expression = |element: &XmlElement| element.name == "Composite_Indicator_Expression";
         let is_indicator = |element: &XmlElement| element.name == "Indicator";
         let mut pending: Vec<&XmlElement> = root
-            .descendants()
+            .self_and_descendants()
             .filter(|it| {
                 is_expression(it) && !it.is_disjunction() || is_indicator(it) && it.is_attribute_true("negate")
             })
@@ -114,7 +114,7 @@ impl<'e> Stix1PackageReader<'e> {
             // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
             "Properties" => {}
             "Marking_Structure" => {
-                let colour = self.read_structure_tlp(child);
+                let colour = self.read_tlp_or_hold_list(child);
                 self.add_package_tlp_metadata(colour);
             }
             _ => self.read_element(child, label)?,
@@ -153,18 +153,18 @@ impl<'e> Stix1PackageReader<'e> {
 
     fn read_marking_tlp(&mut self, marking: &XmlElement) -> Option<Tlp> {
         if marking.find_by_path("Marking_Structure").is_none() {
-            return self.read_structure_tlp(marking);
+            return self.read_tlp_or_hold_list(marking);
         }
-        marking.children_named("Marking_Structure").filter_map(|structure| self.read_structure_tlp(structure)).max()
+        marking.children_named("Marking_Structure").filter_map(|structure| self.read_tlp_or_hold_list(structure)).max()
     }
 
-    fn read_structure_tlp(&mut self, structure: &XmlElement) -> Option<Tlp> {
-        let stated = structure.descendants().find_map(|element| element.attribute("color"));
-        let text = structure.descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
+    fn read_tlp_or_hold_list(&mut self, structure: &XmlElement) -> Option<Tlp> {
+        let stated = structure.self_and_descendants().find_map(|element| element.attribute("color"));
+        let text = structure.self_and_descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
         let colour = signs::colour(stated.unwrap_or(&text));
         if colour.is_none() || stated.is_some() && !structure.children.is_empty() {
             let name = structure.attribute("color").or(structure.attribute("type")).unwrap_or(&structure.name);
-            let shown = shorten_name(if text.is_empty() { name } else { text.as_str() });
+            let shown = sanitise_and_shorten_name(if text.is_empty() { name } else { text.as_str() });
             self.holds.push(format!("the STIX marking `{shown}` is not a TLP label"));
             self.records.metadata.push(TextFragment::property("statement", &text));
         }
@@ -182,7 +182,7 @@ impl<'e> Stix1PackageReader<'e> {
             if !seen.insert(std::ptr::from_ref(element)) {
                 continue;
             }
-            self.count_visited_bytes(element)?;
+            self.count_element_against_limit(element)?;
 
             // Negations and conjunctions are skipped, since their values do not match by themselves.
             match element.name.as_str() {
@@ -198,11 +198,11 @@ impl<'e> Stix1PackageReader<'e> {
 
     /// Adds a row for each value in an object's properties that is enough for a match.
     fn add_object_rows(&mut self, properties: &XmlElement, details: [&str; 5]) -> Result<(), IntakeError> {
-        properties.descendants().try_for_each(|field| self.count_visited_bytes(field))?;
+        properties.self_and_descendants().try_for_each(|field| self.count_element_against_limit(field))?;
 
         let [title, tlp, time, valid_until, to_ids] = details;
         for (kind, field) in find_sufficient_fields(properties) {
-            for value in exact_values(field) {
+            for value in list_exact_match_values(field) {
                 self.used.insert(properties);
                 self.records.add_row([kind, value, title, tlp, time, valid_until, to_ids])?;
             }
@@ -210,7 +210,7 @@ impl<'e> Stix1PackageReader<'e> {
         Ok(())
     }
 
-    fn count_visited_bytes(&mut self, element: &XmlElement) -> Result<(), IntakeError> {
+    fn count_element_against_limit(&mut self, element: &XmlElement) -> Result<(), IntakeError> {
         let attributes: usize = element.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.visited_bytes += size_of::<XmlElement>() + element.text.len() + attributes;
         if self.visited_bytes > VISITED_BYTES_MAX {
@@ -297,7 +297,7 @@ fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement
 fn has_several_conditions(object: &XmlElement) -> bool {
     let is_condition =
         |field: &&XmlElement| !field.text.trim().is_empty() || field.attribute("object_reference").is_some();
-    object.descendants().filter(is_condition).nth(1).is_some()
+    object.self_and_descendants().filter(is_condition).nth(1).is_some()
 }
 
 /// The hashes of a whole file. Others, such as an import hash, do not identify it.
@@ -311,7 +311,7 @@ fn find_file_hashes(hashes: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
 }
 
 /// The values of which a field must equal one.
-fn exact_values(field: &XmlElement) -> impl Iterator<Item = &str> {
+fn list_exact_match_values(field: &XmlElement) -> impl Iterator<Item = &str> {
     let delimiter = field.attribute("delimiter").filter(|it| !it.is_empty()).unwrap_or("##comma##");
     let is_any = match field.attribute("apply_condition") {
         None | Some("ANY") => true,

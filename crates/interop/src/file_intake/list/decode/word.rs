@@ -82,7 +82,7 @@ impl WordBody {
     }
 
     fn add_hidden_text(&mut self, element: &XmlElement) {
-        for inner in element.descendants() {
+        for inner in element.self_and_descendants() {
             match inner.name.as_str() {
                 "t" | "delText" => self.hidden.push_str(&inner.text),
                 "p" | "br" | "tab" => self.hidden.push('\n'),

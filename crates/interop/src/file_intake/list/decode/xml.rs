@@ -4,7 +4,7 @@ use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 
-use crate::formats::extract::{CodePage, attributes};
+use crate::formats::extract::{CodePage, unescaped_attributes};
 use crate::formats::intake::IntakeError;
 
 /// Maximum number of elements and attributes. A STIX 1 indicator has about 25.
@@ -52,13 +52,13 @@ impl XmlElement {
         self.find_by_path(path).map_or("", |element| element.text.trim())
     }
 
-    pub(super) fn descendants(&self) -> impl Iterator<Item = &Self> {
+    pub(super) fn self_and_descendants(&self) -> impl Iterator<Item = &Self> {
         let mut pending = vec![self];
         std::iter::from_fn(move || pending.pop().inspect(|element| pending.extend(element.children.iter().rev())))
     }
 }
 
-pub(super) fn root_name(file: &[u8]) -> Option<String> {
+pub(super) fn parse_root_name(file: &[u8]) -> Option<String> {
     let prolog = String::from_utf8_lossy(file.get(..PROLOG_BYTES_MAX).unwrap_or(file));
     let mut reader = Reader::from_str(&prolog);
     loop {
@@ -71,7 +71,7 @@ pub(super) fn root_name(file: &[u8]) -> Option<String> {
     }
 }
 
-pub(super) fn declared_code_page(file: &[u8]) -> Option<CodePage> {
+pub(super) fn parse_declared_code_page(file: &[u8]) -> Option<CodePage> {
     let declaration = file.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
     let (_, value) = std::str::from_utf8(declaration).ok()?.split_once("encoding")?;
     value.split(['"', '\'']).nth(1)?.parse().ok()
@@ -117,7 +117,7 @@ struct TreeBuilder {
 
 impl TreeBuilder {
     fn open_element(&mut self, start: &BytesStart<'_>) -> Result<(), String> {
-        let owned = attributes(start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
+        let owned = unescaped_attributes(start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
         let name = start.local_name().into_inner().to_owned();
         let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
 

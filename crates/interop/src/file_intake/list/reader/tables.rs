@@ -45,7 +45,7 @@ impl ListReader<'_> {
         // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
         let has_only_names = names_only_files_or_organisations(&parsed);
-        let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
+        let signs = if has_only_names { table.find_heading_restrictions(&record.cells) } else { RestrictionSigns::default() };
         let is_fresh = self.previous != PreviousLine::Row;
         if has_only_names && self.begin_table_if_header(cursor, is_fresh || repeats_header)? {
             return Ok(1);
@@ -107,15 +107,15 @@ impl ListReader<'_> {
         let begins_with_type = record.cells.first().is_some_and(|cell| TypeHint::from_type_name(cell).is_some());
 
         if parsed.unread.is_none() && begins_with_type {
-            self.apply_line_labels(cursor, signs, LabelScope::Open, self.classify_text(cursor.line, signs));
+            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Open, self.classify_text(cursor.line, signs));
         } else if let Some(title) = filled.first()
             && signs::names_victim(title)
         {
             self.section.apply_heading(title);
-            self.apply_line_labels(cursor, signs, LabelScope::Section, self.classify_text(cursor.line, signs));
+            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Section, self.classify_text(cursor.line, signs));
         } else {
             self.other_lines += 1;
-            self.apply_line_labels(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
+            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
         }
 
         self.report_multiline_cells(cursor, &filled);
@@ -175,7 +175,7 @@ impl ListReader<'_> {
         let too_many = || IntakeError::limit_error(TABLES_MAX, "tables");
         self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
         let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
-        self.set_table(table);
+        self.switch_to_table(table);
 
         // Two recognised column names show that this is no longer the signature of a mail.
         self.section.is_signature &= header.known < 2;
@@ -183,7 +183,7 @@ impl ListReader<'_> {
         // Report doubtful header cells, and apply any label in the header, such as TLP:RED, to the rows below.
         let line = self.event.report.line_location(cursor.number);
         header.cells_needing_review().for_each(|cell| self.event.report.record_cell_and_warn(line, cell));
-        self.apply_line_labels(cursor, header.restriction_signs(), LabelScope::Section, LineOutcome::Header);
+        self.apply_labels_and_record_outcome(cursor, header.find_restriction_signs(), LabelScope::Section, LineOutcome::Header);
         self.previous = PreviousLine::Row;
         Ok(true)
     }
@@ -203,7 +203,7 @@ impl ListReader<'_> {
     }
 
     /// Tries to start a table without a header at the first line of a block.
-    pub(super) fn begin_table_without_header(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
+    pub(super) fn try_begin_headerless_table(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
         let is_first =
             matches!(self.previous, PreviousLine::Blank | PreviousLine::Text) || Separator::Bars.can_split(cursor.line);
         if !is_first || !cursor.line.contains([',', ';', '|', '\t', '│']) || self.searches_left == 0 {
@@ -211,11 +211,11 @@ impl ListReader<'_> {
         }
         self.searches_left -= 1;
         let Some(table) = Table::detect_without_header(cursor.lines, self.choices)? else { return Ok(false) };
-        self.set_table(table);
+        self.switch_to_table(table);
         Ok(true)
     }
 
-    fn set_table(&mut self, table: Table) {
+    fn switch_to_table(&mut self, table: Table) {
         self.end_table();
         let choices = self.choices;
         let is_used =

@@ -61,7 +61,7 @@ pub(super) fn read_within_budget(file: &[u8], inflated_left: &mut usize) -> Resu
 }
 
 fn read_xlsx_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
-    let mut hidden = scan::find_hidden_xlsx_rows(file)?;
+    let mut hidden = scan::validate_xlsx_and_find_hidden_rows(file)?;
     let mut workbook = Xlsx::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut sheets = Vec::new();
     for sheet in list_data_sheets(workbook.sheets_metadata())? {
@@ -77,7 +77,7 @@ fn read_xlsx_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Shee
 }
 
 fn read_ods_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
-    let mut hidden = scan::find_hidden_ods_rows(file)?;
+    let mut hidden = scan::validate_ods_and_find_hidden_rows(file)?;
     let mut workbook = Ods::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut sheets = Vec::new();
     for sheet in list_data_sheets(workbook.sheets_metadata())? {

@@ -66,14 +66,14 @@ fn parse_repeat_count(element: &BytesStart<'_>, local_name: &str) -> Result<usiz
     Ok(count as usize)
 }
 
-fn part_names(package: &Package<'_>) -> Vec<String> {
+fn list_normalised_part_names(package: &Package<'_>) -> Vec<String> {
     package.file_names_raw().map(|name| String::from_utf8_lossy(name).to_lowercase().replace('\\', "/")).collect()
 }
 
 /// The hidden rows of each sheet of an `.xlsx` file.
-pub(super) fn find_hidden_xlsx_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
+pub(super) fn validate_xlsx_and_find_hidden_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
     let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable_error)?;
-    let names = part_names(&package);
+    let names = list_normalised_part_names(&package);
     let SheetDirectory { sheets, targets } = read_sheet_directory(&mut package, &names)?;
     if sheets.len() > SHEETS_MAX {
         return Err(too_large_error(&format!("{SHEETS_MAX} sheets")));
@@ -162,11 +162,11 @@ fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRow
 }
 
 /// The hidden rows of each sheet of an `.ods` file. The library expands repeated rows and cells, so they are counted first.
-pub(super) fn find_hidden_ods_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
+pub(super) fn validate_ods_and_find_hidden_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
     let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut content = OdsSizeScanner::default();
-    for (index, _) in part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml") {
-        for_each_xml_event(&mut package, index, &mut |event| content.handle_event(&event))?;
+    for (index, _) in list_normalised_part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml") {
+        for_each_xml_event(&mut package, index, &mut |event| content.measure_event_and_check_limits(&event))?;
     }
     Ok(content.hidden)
 }
@@ -193,7 +193,7 @@ struct OdsSizeScanner {
 }
 
 impl OdsSizeScanner {
-    fn handle_event(&mut self, event: &Event<'_>) -> Result<(), IntakeError> {
+    fn measure_event_and_check_limits(&mut self, event: &Event<'_>) -> Result<(), IntakeError> {
         match event {
             Event::Start(element) => self.start_element(element)?,
             Event::Text(text) => self.count_text_bytes(text.len()),

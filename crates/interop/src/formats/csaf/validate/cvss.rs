@@ -140,7 +140,7 @@ fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: 
     for (kind, score) in ["base", "temporal", "environmental"].into_iter().zip(scores) {
         // Compare the number, such as `baseScore`, with a tolerance for floating-point error.
         if let Some(stated) = object.get(&format!("{kind}Score"))
-            && !stated.number().is_some_and(|stated| (stated - score).abs() < 0.001)
+            && !stated.parse_number().is_some_and(|stated| (stated - score).abs() < 0.001)
         {
             report.add_violation(
                 "6.1.9",
@@ -181,7 +181,7 @@ fn check_property(
         ("NOT_DEFINED", Some(found)) => matches!(found, "X" | "ND"),
         (_, Some(found)) => found == code,
         // As in the CSAF 2.0 reference validator, a metric that the vector omits is not a contradiction.
-        (_, None) => name == "NOT_DEFINED" || !report.is_2_1(),
+        (_, None) => name == "NOT_DEFINED" || !report.is_csaf_2_1(),
     };
     report.add_violation_unless(agrees, "6.1.10", &stated, "contradicts the vector");
 }

@@ -30,7 +30,7 @@ const COMMON: [(&str, &str); 20] = [
 
 pub(super) fn check_id_matches_name(weakness: &LocatedValue<'_>, report: &mut ValidationReport) {
     if let Some((id, _)) =
-        COMMON.iter().find(|(id, name)| weakness.has_text_at("name", name) && !weakness.has_text_at("id", id))
+        COMMON.iter().find(|(id, name)| weakness.text_at_equals("name", name) && !weakness.text_at_equals("id", id))
     {
         report.add_violation("6.1.11", weakness, format!("this weakness name belongs to {id}"));
     }

@@ -25,7 +25,7 @@ pub(super) fn run_mandatory_document_tests(root: &LocatedValue<'_>, report: &mut
         check_category(&category, report);
     }
 
-    if report.is_2_1() {
+    if report.is_csaf_2_1() {
         if let Some(group) = document.get("distribution/sharing_group") {
             check_sharing_group(&document, &group, report);
         }
@@ -47,14 +47,14 @@ fn check_languages(document: &LocatedValue<'_>, report: &mut ValidationReport) {
         let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
         report.add_violation_unless(!is_same, "6.1.28", &source, "equals the language of the document");
     } else {
-        let is_translator = document.has_text_at("publisher/category", "translator");
+        let is_translator = document.text_at_equals("publisher/category", "translator");
         report.add_violation_unless(!is_translator, "6.1.15", document, "a translator must state `source_lang`");
     }
 }
 
 fn check_category(category: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = category.text();
-    let profiles = || PROFILES.iter().take(if report.is_2_1() { PROFILES.len() } else { 4 });
+    let profiles = || PROFILES.iter().take(if report.is_csaf_2_1() { PROFILES.len() } else { 4 });
     if text.strip_prefix("csaf_").is_some_and(|name| name == "base" || profiles().any(|it| *it == name)) {
         return;
     }
@@ -73,7 +73,7 @@ fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, re
     let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');
-    let is_clear = document.has_text_at("distribution/tlp/label", "CLEAR");
+    let is_clear = document.text_at_equals("distribution/tlp/label", "CLEAR");
 
     // Only a public advisory (TLP:CLEAR) may be addressed to everybody.
     report.add_violation_unless(
@@ -84,7 +84,7 @@ fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, re
     );
 
     // Conversely, a public advisory must be addressed to everybody, though its draft may be addressed to nobody.
-    let fits_clear = is_public || is_nobody && document.has_text_at("tracking/status", "draft");
+    let fits_clear = is_public || is_nobody && document.text_at_equals("tracking/status", "draft");
     report.add_violation_unless(
         !is_clear || fits_clear,
         "6.1.39",
@@ -103,7 +103,7 @@ fn check_reserved_group_name(
     has_reserved_id: bool,
     report: &mut ValidationReport,
 ) {
-    match (has_reserved_id, group.has_text_at("name", name)) {
+    match (has_reserved_id, group.text_at_equals("name", name)) {
         (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),
         (true, false) => report.add_violation("6.1.41", group, format!("this group must have the name `{name}`")),
         _ => {}

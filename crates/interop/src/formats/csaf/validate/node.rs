@@ -56,11 +56,11 @@ impl<'a> LocatedValue<'a> {
         path.split('/').try_fold(self.value, Value::get).and_then(Value::text).unwrap_or_default()
     }
 
-    pub(super) fn has_text_at(&self, path: &str, text: &str) -> bool {
+    pub(super) fn text_at_equals(&self, path: &str, text: &str) -> bool {
         self.text_at(path) == text
     }
 
-    pub(super) fn number(&self) -> Option<f64> {
+    pub(super) fn parse_number(&self) -> Option<f64> {
         self.value.raw.parse().ok()
     }
 }

@@ -58,9 +58,9 @@ impl<'a> ProductGroups<'a> {
         products.extend(root.find_all("product_tree/full_product_names/*"));
         products.extend(composed.iter().filter_map(|composition| composition.get("full_product_name")));
 
-        let product_ids = check_product_definitions(&products, report);
+        let product_ids = check_and_collect_product_ids(&products, report);
         check_cycles(&composed, report);
-        let groups = Self { groups: check_group_definitions(root, report), expansions: Cell::new(0) };
+        let groups = Self { groups: check_and_collect_groups(root, report), expansions: Cell::new(0) };
         groups.check_references(root, &composed, &product_ids, report);
         groups
     }
@@ -106,7 +106,7 @@ impl<'a> ProductGroups<'a> {
 }
 
 /// Checks that each product has a unique ID and a valid identification helper. Returns the IDs.
-fn check_product_definitions<'a>(products: &[LocatedValue<'a>], report: &mut ValidationReport) -> ProductIds<'a> {
+fn check_and_collect_product_ids<'a>(products: &[LocatedValue<'a>], report: &mut ValidationReport) -> ProductIds<'a> {
     let mut ids = ProductIds::new();
     for product in products {
         for id in product.find_all("product_id") {
@@ -120,7 +120,7 @@ fn check_product_definitions<'a>(products: &[LocatedValue<'a>], report: &mut Val
 }
 
 /// Checks that each group has a unique ID. Returns the product IDs of each group.
-fn check_group_definitions<'a>(
+fn check_and_collect_groups<'a>(
     root: &LocatedValue<'a>,
     report: &mut ValidationReport,
 ) -> HashMap<Cow<'a, str>, Vec<Cow<'a, str>>> {
@@ -149,7 +149,7 @@ fn check_branch_and_collect_products<'a>(
 ) {
     let category = branch.text_at("category");
     check_branch_name(branch, &category, report);
-    if report.is_2_1() {
+    if report.is_csaf_2_1() {
         check_branch_nesting(branch, &category, ancestors, report);
     }
 
@@ -170,7 +170,7 @@ fn check_branch_name(branch: &LocatedValue<'_>, category: &str, report: &mut Val
     if category == "product_version" {
         let is_range = text.contains(['<', '>']) || text.split_whitespace().any(|word| RANGE_WORDS.contains(&word));
         report.add_violation_unless(!is_range, "6.1.31", &name, "a range needs the category product_version_range");
-    } else if category == "product_version_range" && report.is_2_1() {
+    } else if category == "product_version_range" && report.is_csaf_2_1() {
         check_version_range_syntax(&name, report);
     }
 }
@@ -240,7 +240,7 @@ fn is_version_constraint(constraint: &str) -> bool {
 fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     check_package_urls(helper, report);
     check_hash_algorithms(helper, report);
-    if report.is_2_1() {
+    if report.is_csaf_2_1() {
         check_wildcards(helper, report);
     }
 }

@@ -20,8 +20,8 @@ pub(super) fn check_profile_requirements<'a>(
         }
         "csaf_security_incident_response" => check_notes_and_references(&document, report),
         "csaf_security_advisory" | "csaf_vex" => check_vulnerabilities(root, &category, tree, report),
-        "csaf_deprecated_security_advisory" if report.is_2_1() => check_vulnerabilities(root, &category, tree, report),
-        "csaf_withdrawn" | "csaf_superseded" if report.is_2_1() => {
+        "csaf_deprecated_security_advisory" if report.is_csaf_2_1() => check_vulnerabilities(root, &category, tree, report),
+        "csaf_withdrawn" | "csaf_superseded" if report.is_csaf_2_1() => {
             check_withdrawn_or_superseded(root, &document, report)
         }
         _ => {}
@@ -45,7 +45,7 @@ fn check_vulnerabilities<'a>(
         } else {
             require_member(&vulnerability, "product_status", "6.1.27.6", report);
         }
-        if category == "csaf_security_advisory" && report.is_2_1() {
+        if category == "csaf_security_advisory" && report.is_csaf_2_1() {
             require_member(&vulnerability, "product_status/known_affected", "6.1.27.12", report);
         }
     }
@@ -65,7 +65,7 @@ fn check_notes_and_references(document: &LocatedValue<'_>, report: &mut Validati
     );
 
     let has_source =
-        document.find_all("references/*").iter().any(|reference| !reference.has_text_at("category", "self"));
+        document.find_all("references/*").iter().any(|reference| !reference.text_at_equals("category", "self"));
     report.add_violation_unless(has_source, "6.1.27.2", document, "lacks an external reference");
 }
 
@@ -85,7 +85,7 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
 
     // A product that is not affected needs a justification.
     let mut impacts = vulnerability.find_all("threats/*");
-    impacts.retain(|threat| threat.has_text_at("category", "impact"));
+    impacts.retain(|threat| threat.text_at_equals("category", "impact"));
     impacts.extend(vulnerability.find_all("flags/*"));
     let unaffected = "product_status/known_not_affected/*";
     for product in find_uncovered_products(vulnerability.find_all(unaffected), &impacts, tree) {
@@ -156,21 +156,21 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
     }
 
     check_reasoning_note(document, &notes, report);
-    if !document.has_text_at("category", "csaf_withdrawn") {
+    if !document.text_at_equals("category", "csaf_withdrawn") {
         check_successor_link(document, report);
     }
 }
 
 fn is_description(note: &LocatedValue<'_>) -> bool {
-    note.has_text_at("category", "description")
+    note.text_at_equals("category", "description")
 }
 
 /// Checks that exactly one note says why the advisory was withdrawn or superseded.
 fn check_reasoning_note(document: &LocatedValue<'_>, notes: &[LocatedValue<'_>], report: &mut ValidationReport) {
-    let is_withdrawn = document.has_text_at("category", "csaf_withdrawn");
+    let is_withdrawn = document.text_at_equals("category", "csaf_withdrawn");
     let test = if is_withdrawn { "6.1.27.17" } else { "6.1.27.18" };
     let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
-    let reasons: Vec<_> = notes.iter().filter(|note| note.has_text_at("title", title)).collect();
+    let reasons: Vec<_> = notes.iter().filter(|note| note.text_at_equals("title", title)).collect();
     if !matches!(reasons.as_slice(), [reason] if is_description(reason)) {
         report.add_violation(test, document, format!("needs exactly one description note with the title `{title}`"));
     }
@@ -181,6 +181,6 @@ fn check_successor_link(document: &LocatedValue<'_>, report: &mut ValidationRepo
     let mut successors = document.find_all("references/*");
     successors.retain(|reference| reference.text_at("summary").starts_with("Superseding Document"));
     let has_successor =
-        !successors.is_empty() && successors.iter().all(|successor| successor.has_text_at("category", "external"));
+        !successors.is_empty() && successors.iter().all(|successor| successor.text_at_equals("category", "external"));
     report.add_violation_unless(has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
 }

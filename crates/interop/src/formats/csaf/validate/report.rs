@@ -53,7 +53,7 @@ impl ValidationReport {
         }
     }
 
-    pub(super) fn is_2_1(&self) -> bool {
+    pub(super) fn is_csaf_2_1(&self) -> bool {
         self.version == CsafVersion::V2_1
     }
 }

@@ -48,7 +48,7 @@ impl SchemaShape {
             // Shapes that delegate to another shape.
             // CSAF 2.0 and 2.1 differ here, so the document's version decides.
             Self::Changed(shape_2_0, shape_2_1) => {
-                let shape = if report.is_2_1() { shape_2_1 } else { shape_2_0 };
+                let shape = if report.is_csaf_2_1() { shape_2_1 } else { shape_2_0 };
                 shape.check(test, node, report);
             }
 
@@ -124,7 +124,7 @@ fn check_object(
 
             // CSAF 2.0 tolerates unknown members.
             None => report.add_violation_unless(
-                !report.is_2_1(),
+                !report.is_csaf_2_1(),
                 test,
                 &member,
                 "is not a member that CSAF 2.1 allows here",

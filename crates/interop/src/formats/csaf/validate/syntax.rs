@@ -117,7 +117,7 @@ pub(super) fn is_complete_purl(text: &str) -> bool {
         && qualifiers.all(|pair| pair.split_once('=').is_some_and(|(key, _)| is_key(key)))
 }
 
-fn is_licence(word: &str) -> bool {
+fn is_licence_id_or_reference(word: &str) -> bool {
     let is_reference = word.to_ascii_lowercase().starts_with("licenseref-");
     is_licence_id(word) && (!is_reference || word.starts_with("LicenseRef-") && !word.ends_with('+'))
 }
@@ -143,8 +143,8 @@ pub(super) fn is_licence_expression(text: &str) -> bool {
     while let Some(word) = words.next() {
         last = match (last, word) {
             (Operator, "(") | (Licence | OperandEnd, "AND" | "and" | "OR" | "or") => Operator,
-            (Operator, _) if is_licence(word) => Licence,
-            (Licence, "WITH" | "with") if words.next().is_some_and(is_licence) => OperandEnd,
+            (Operator, _) if is_licence_id_or_reference(word) => Licence,
+            (Licence, "WITH" | "with") if words.next().is_some_and(is_licence_id_or_reference) => OperandEnd,
             (Licence | OperandEnd, ")") => OperandEnd,
             _ => return false,
         };

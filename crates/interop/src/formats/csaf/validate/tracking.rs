@@ -24,7 +24,7 @@ pub(super) fn validate_and_get_release_time(
 ) -> Option<Timestamp> {
     let tracking = root.get("document/tracking")?;
     let document_version = tracking.get("version")?;
-    let is_draft = tracking.has_text_at("status", "draft");
+    let is_draft = tracking.text_at_equals("status", "draft");
     let mut current = parse_version(&document_version)?;
 
     check_draft_status(&current, &document_version, &tracking.get("status")?, is_draft, report);
@@ -80,7 +80,7 @@ fn check_and_sort_revisions<'a>(
     document_version: &LocatedValue<'_>,
     report: &mut ValidationReport,
 ) -> Option<Vec<Revision<'a>>> {
-    let is_draft = tracking.has_text_at("status", "draft");
+    let is_draft = tracking.text_at_equals("status", "draft");
 
     let mut history = Vec::new();
     let mut seen = HashSet::new();

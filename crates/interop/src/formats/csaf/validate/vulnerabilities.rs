@@ -55,7 +55,7 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
 ) {
     let mut cves = HashSet::new();
     let vulnerabilities = root.find_all("vulnerabilities/*");
-    let is_clear = root.has_text_at("document/distribution/tlp/label", "CLEAR");
+    let is_clear = root.text_at_equals("document/distribution/tlp/label", "CLEAR");
     let tracking_id = root.text_at("document/tracking/id");
 
     for vulnerability in &vulnerabilities {
@@ -71,7 +71,7 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
         check_metrics(vulnerability, report);
 
         // CSAF 2.1 added these tests.
-        if report.is_2_1() {
+        if report.is_csaf_2_1() {
             check_remediations(vulnerability, tree, &statuses, report);
             check_times(vulnerability, released, is_clear, report);
             check_ssvc_targets(vulnerability, &tracking_id, vulnerabilities.len(), report);
@@ -287,7 +287,7 @@ fn check_remediations<'a>(
 /// Returns the category of a remediation, if it is known. The schema check reports unknown ones.
 fn find_remediation_category(remediation: &LocatedValue<'_>) -> Option<&'static str> {
     let mut known = EXCLUSIVE.into_iter().chain(FIXES).chain(["mitigation", "workaround"]);
-    known.find(|known| remediation.has_text_at("category", known))
+    known.find(|known| remediation.text_at_equals("category", known))
 }
 
 /// Checks that a CSAF advisory does not report events from its own future: a vulnerability's times must be in

@@ -24,7 +24,7 @@ const USUAL_WIDTH: f32 = 0.5;
 struct CodeRangeMap<T>(BTreeMap<u32, (u32, T)>);
 
 impl<T> CodeRangeMap<T> {
-    fn insert(&mut self, sink: &mut TextCollector, first: u32, last: u32, value: T) -> Result<()> {
+    fn insert_and_spend_budget(&mut self, sink: &mut TextCollector, first: u32, last: u32, value: T) -> Result<()> {
         self.0.insert(first, (last, value));
         sink.spend_budget(ENTRY_COST)
     }
@@ -54,10 +54,10 @@ impl Font {
         let mut font = Self { code_bytes: 1, mapped, encoded: Vec::new(), widths, default_width: USUAL_WIDTH };
         let descendant = objects.get_items(members, b"DescendantFonts").first();
         match descendant.and_then(|font| objects.resolve(font).as_dict().ok()) {
-            Some(descendant) => font.read_composite_font(sink, objects, descendant)?,
+            Some(descendant) => font.read_composite_font_widths(sink, objects, descendant)?,
             None => font.read_simple_font(sink, objects, members)?,
         }
-        if let Some(Object::Stream(map)) = objects.get(members, b"ToUnicode") {
+        if let Some(Object::Stream(map)) = objects.get_resolved(members, b"ToUnicode") {
             let map = decode_stream(sink, map)?;
             font.read_unicode_map(sink, &map)?;
         }
@@ -65,7 +65,7 @@ impl Font {
     }
 
     /// Appends the text for a character code. Returns false if the code is unmapped.
-    pub(super) fn append_text(&self, code: u32, text: &mut String) -> bool {
+    pub(super) fn append_text_for_code(&self, code: u32, text: &mut String) -> bool {
         let before = text.len();
         match self.mapped.get(code).and_then(|(units, offset)| Some((units.split_last()?, offset))) {
             Some(((last, units), offset)) => {
@@ -89,8 +89,8 @@ impl Font {
         // `/Encoding` is either a name, or a dictionary with a base encoding and the differences from it.
         let encoding = objects.get_dictionary(members, b"Encoding");
         let base = match encoding {
-            Some(encoding) => objects.get(encoding, b"BaseEncoding"),
-            None => objects.get(members, b"Encoding"),
+            Some(encoding) => objects.get_resolved(encoding, b"BaseEncoding"),
+            None => objects.get_resolved(members, b"Encoding"),
         };
         let base = base.and_then(|base| base.as_name().ok()).filter(|base| base.ends_with(b"Encoding"));
         self.encoded = decode_codes(Object::Name(truncate_name(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
@@ -109,10 +109,10 @@ impl Font {
         members: &Dictionary,
     ) -> Result<()> {
         let scale = objects.get_items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
-        let first = objects.get(members, b"FirstChar").and_then(to_integer).unwrap_or(0);
+        let first = objects.get_resolved(members, b"FirstChar").and_then(to_integer).unwrap_or(0);
         for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.get_items(members, b"Widths")) {
             let width = objects.resolve(width).as_float().unwrap_or(0.0) * scale.unwrap_or(0.001);
-            self.widths.insert(sink, code, code, width)?;
+            self.widths.insert_and_spend_budget(sink, code, code, width)?;
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Font {
     }
 
     /// `/W` has entries `first [width …]` and `first last width`.
-    fn read_composite_font(
+    fn read_composite_font_widths(
         &mut self,
         sink: &mut TextCollector,
         objects: &PdfObjects,
@@ -144,7 +144,7 @@ impl Font {
     ) -> Result<()> {
         let width = |object: Option<&Object>| object.and_then(|it| it.as_float().ok()).unwrap_or(1000.0) / 1000.0;
         self.code_bytes = 2;
-        self.default_width = width(objects.get(members, b"DW"));
+        self.default_width = width(objects.get_resolved(members, b"DW"));
 
         let mut items = objects.get_items(members, b"W").iter().map(|item| objects.resolve(item));
         while let (Some(first), Some(next)) = (items.next().and_then(to_integer), items.next()) {
@@ -152,8 +152,8 @@ impl Font {
             match next {
                 Object::Array(widths) => (first..=u32::MAX)
                     .zip(widths)
-                    .try_for_each(|(code, each)| self.widths.insert(sink, code, code, width(Some(each))))?,
-                last => self.widths.insert(sink, first, to_integer(last).unwrap_or(first), width(items.next()))?,
+                    .try_for_each(|(code, each)| self.widths.insert_and_spend_budget(sink, code, code, width(Some(each))))?,
+                last => self.widths.insert_and_spend_budget(sink, first, to_integer(last).unwrap_or(first), width(items.next()))?,
             }
         }
         Ok(())
@@ -191,11 +191,11 @@ impl Font {
         match entry {
             [first, last, Object::Array(texts)] => {
                 for (code, text) in (to_code(first)..=to_code(last)).zip(texts) {
-                    self.mapped.insert(sink, code, code, to_utf16_units(text))?;
+                    self.mapped.insert_and_spend_budget(sink, code, code, to_utf16_units(text))?;
                 }
             }
             [first, last, text] | [first @ last, text] => {
-                self.mapped.insert(sink, to_code(first), to_code(last), to_utf16_units(text))?;
+                self.mapped.insert_and_spend_budget(sink, to_code(first), to_code(last), to_utf16_units(text))?;
             }
             _ => {}
         }

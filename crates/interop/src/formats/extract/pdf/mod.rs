@@ -68,7 +68,7 @@ fn collect_string(sink: &mut TextCollector, key: &[u8], object: &Object) -> Resu
     match key {
         // Skip binary strings, such as identifiers, signatures and colour tables.
         _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
-        b"Contents" | b"RC" => sink.push(TextLocation::Comment, &text),
-        _ => sink.push(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
+        b"Contents" | b"RC" => sink.push_within_budget(TextLocation::Comment, &text),
+        _ => sink.push_within_budget(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
     }
 }

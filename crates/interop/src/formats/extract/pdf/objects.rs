@@ -69,7 +69,7 @@ impl PdfObjects {
     }
 
     /// The pages of the latest revision, in the order of its page tree.
-    pub(super) fn current_pages(&self) -> Vec<&Dictionary> {
+    pub(super) fn list_current_pages(&self) -> Vec<&Dictionary> {
         let mut pending = Vec::from_iter(self.find_page_tree_root());
         let mut seen = HashSet::new();
         let mut pages = Vec::new();
@@ -98,17 +98,17 @@ impl PdfObjects {
         self.latest.get(number).and_then(|position| self.all.get(*position)).unwrap_or(object)
     }
 
-    pub(super) fn get<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Object> {
+    pub(super) fn get_resolved<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Object> {
         members.as_hashmap().get(key).map(|value| self.resolve(value))
     }
 
     pub(super) fn get_dictionary<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Dictionary> {
-        self.get(members, key)?.as_dict().ok()
+        self.get_resolved(members, key)?.as_dict().ok()
     }
 
     /// The items of a member that is an array, or else the member itself.
     pub(super) fn get_items<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> &'o [Object] {
-        match self.get(members, key) {
+        match self.get_resolved(members, key) {
             Some(Object::Array(items)) => items,
             other => other.map_or(&[], std::slice::from_ref),
         }
@@ -145,7 +145,7 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
             // Stream data belongs to the object just read.
             Token::Keyword(b"stream") => attach_stream(lexer, &mut objects)?,
             Token::Keyword(_) => open_object = None,
-            Token::Comment(text) => sink.push(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
+            Token::Comment(text) => sink.push_within_budget(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
         }
     }
 

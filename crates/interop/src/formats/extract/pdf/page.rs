@@ -70,7 +70,7 @@ impl<'o> Canvas<'o> {
         self.cursor = line;
     }
 
-    fn advance(&mut self, distance: f32) {
+    fn advance_cursor(&mut self, distance: f32) {
         self.cursor = multiply_matrices([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
     }
 
@@ -136,7 +136,7 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
     let mut has_text = false;
 
     // Only the pages of the latest revision are the document's body.
-    let current = objects.current_pages();
+    let current = objects.list_current_pages();
     for page in &current {
         has_text |= reader.read_page_and_flag_scan(page)?.text;
         reader.sink.mark_body(first_piece);
@@ -187,7 +187,7 @@ impl<'r> PdfPageReader<'r> {
     /// Reads a page. One with only images may be a scan, and is recorded as unread.
     fn read_page_and_flag_scan(&mut self, page: &'r Dictionary) -> Result<DrawnContent> {
         let resources = find_page_resources(self.objects, page);
-        let drawn = self.read_page(self.objects.get_items(page, b"Contents"), resources)?;
+        let drawn = self.collect_page_text(self.objects.get_items(page, b"Contents"), resources)?;
         if drawn.image && !drawn.text {
             self.sink.record_unread(ExtractionError::Image);
         }
@@ -200,11 +200,11 @@ impl<'r> PdfPageReader<'r> {
         let contents = std::slice::from_ref(object);
 
         if dict.has(b"BBox") {
-            self.read_page(contents, self.objects.get_dictionary(dict, b"Resources").or(resources))?;
+            self.collect_page_text(contents, self.objects.get_dictionary(dict, b"Resources").or(resources))?;
         } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
             // The stream may not be page content (a colour table, say), so only size errors count.
             let unread_before = self.sink.found.unread;
-            match self.read_page(contents, resources) {
+            match self.collect_page_text(contents, resources) {
                 Err(ExtractionError::TooLarge) if self.sink.inflated_left == 0 => {
                     return Err(ExtractionError::TooLarge);
                 }
@@ -215,17 +215,17 @@ impl<'r> PdfPageReader<'r> {
         Ok(())
     }
 
-    fn read_page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
+    fn collect_page_text(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
         let objects = self.objects;
         let mut canvas = Canvas::new(resources, 0);
         let mut drawn = DrawnContent::default();
         let outcome = contents.iter().try_for_each(|content| {
             self.sink.spend_budget(VISIT_COST)?;
             let Object::Stream(stream) = objects.resolve(content) else { return Err(ExtractionError::Damaged) };
-            drawn |= self.read_stream(stream, &mut canvas)?;
+            drawn |= self.interpret_stream_once(stream, &mut canvas)?;
             Ok(())
         });
-        self.sink.push(TextLocation::Body, std::mem::take(&mut self.text).trim_start())?;
+        self.sink.push_within_budget(TextLocation::Body, std::mem::take(&mut self.text).trim_start())?;
         match outcome {
             Err(ExtractionError::Damaged) => self.sink.record_unread(ExtractionError::Damaged),
             outcome => outcome?,
@@ -234,7 +234,7 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Runs the operators of a content stream, unless it was read before. Returns whether it draws text or images.
-    fn read_stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
+    fn interpret_stream_once(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
         let key = std::ptr::from_ref(stream);
         if let Some(drawn) = self.streams.get(&key) {
             return Ok(*drawn);
@@ -282,10 +282,10 @@ impl<'r> PdfPageReader<'r> {
         match operator {
             b"Tf" => self.select_font(operands, canvas)?,
             // Draw text on this line, text on the next line, or a form or image.
-            b"Tj" | b"TJ" => return self.append_text_array(text_items(operands), canvas),
+            b"Tj" | b"TJ" => return self.append_text_array(last_operand_items(operands), canvas),
             b"T*" | b"'" | b"\"" => {
                 canvas.translate_line_matrix(0.0, -canvas.state.leading);
-                return self.append_text_array(text_items(operands), canvas);
+                return self.append_text_array(last_operand_items(operands), canvas);
             }
             b"Do" => return self.read_form_or_image(self.find_resource(b"XObject", operands, canvas), canvas),
             _ => canvas.apply_state_operator(operator, operands),
@@ -296,7 +296,7 @@ impl<'r> PdfPageReader<'r> {
     /// Finds the resource of the given kind that the first operand names.
     fn find_resource(&self, kind: &[u8], operands: &[Object], canvas: &Canvas<'r>) -> Option<&'r Object> {
         let resources = self.objects.get_dictionary(canvas.resources?, kind)?;
-        self.objects.get(resources, operands.first()?.as_name().ok()?)
+        self.objects.get_resolved(resources, operands.first()?.as_name().ok()?)
     }
 
     /// Sets the font and size of the text that follows.
@@ -316,7 +316,7 @@ impl<'r> PdfPageReader<'r> {
             Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
                 let resources = self.objects.get_dictionary(&form.dict, b"Resources").or(canvas.resources);
                 let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
-                self.read_stream(form, &mut inner)
+                self.interpret_stream_once(form, &mut inner)
             }
             _ => Ok(DrawnContent { text: false, image: true }),
         }
@@ -340,7 +340,7 @@ impl<'r> PdfPageReader<'r> {
         for item in items {
             let Object::String(codes, _) = item else {
                 // The distance is in thousandths of the font size.
-                canvas.advance(-item.as_float().unwrap_or(0.0) / 1000.0 * size);
+                canvas.advance_cursor(-item.as_float().unwrap_or(0.0) / 1000.0 * size);
                 continue;
             };
             let Some(font) = &font else {
@@ -362,7 +362,7 @@ impl<'r> PdfPageReader<'r> {
         self.text.extend(infer_separator(self.end, multiply_matrices(canvas.cursor, transform), size));
         for code in codes.chunks(font.code_bytes).map(code_from_bytes) {
             // A run of glyphs without text could hide a label.
-            let is_mapped = font.append_text(code, &mut self.text);
+            let is_mapped = font.append_text_for_code(code, &mut self.text);
             self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
             if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
                 self.sink.record_unread(ExtractionError::Font);
@@ -370,7 +370,7 @@ impl<'r> PdfPageReader<'r> {
             if self.text.len() > TEXT_BYTES_MAX {
                 return Err(ExtractionError::TooLarge);
             }
-            canvas.advance(font.width(code) * size + character_spacing);
+            canvas.advance_cursor(font.width(code) * size + character_spacing);
         }
 
         let [.., x, y] = multiply_matrices(canvas.cursor, transform);
@@ -386,7 +386,7 @@ fn skip_inline_image(lexer: &mut Lexer<'_>) {
 }
 
 /// What a text operator draws: the items of its last operand, or that operand itself.
-fn text_items(operands: &[Object]) -> &[Object] {
+fn last_operand_items(operands: &[Object]) -> &[Object] {
     match operands.last() {
         Some(Object::Array(items)) => items,
         Some(item) => std::slice::from_ref(item),

@@ -43,7 +43,7 @@ impl<'b> Lexer<'b> {
     /// Reads the next token, inside `depth` arrays and dictionaries. A whole array or dictionary is one token.
     fn next_token_at_depth(&mut self, depth: usize) -> Result<Option<Token<'b>>> {
         self.take_while(is_space);
-        let word = self.take_while(is_regular);
+        let word = self.take_while(is_regular_character);
         if !word.is_empty() {
             return Ok(Some(parse_number(word).map_or(Token::Keyword(word), Token::Value)));
         }
@@ -53,7 +53,7 @@ impl<'b> Lexer<'b> {
         let value = match self.take(length) {
             b"" => return Ok(None),
             b"%" => return Ok(Some(Token::Comment(self.take_while(|byte| !b"\r\n".contains(&byte))))),
-            b"/" => Object::Name(decode_name(self.take_while(is_regular))),
+            b"/" => Object::Name(decode_name(self.take_while(is_regular_character))),
             b"(" => Object::string_literal(self.read_string_literal()?),
             b"<" => Object::string_literal(self.read_hex_string()),
             b"[" => Object::Array(self.read_items(b"]", depth)?),
@@ -97,7 +97,7 @@ impl<'b> Lexer<'b> {
                 Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
                 // In `12 0 R`, the two numbers just read are a reference to another object.
                 Token::Keyword(b"R") => {
-                    fold_reference(&mut items)?;
+                    combine_last_items_into_reference(&mut items)?;
                     continue;
                 }
                 // `true`, `false` and `null` hold no text, but must keep their place in the list.
@@ -153,7 +153,7 @@ impl<'b> Lexer<'b> {
 }
 
 /// Replaces the last two items by a reference, which is written as `number generation R`.
-fn fold_reference(items: &mut Vec<Object>) -> Result<()> {
+fn combine_last_items_into_reference(items: &mut Vec<Object>) -> Result<()> {
     let _generation = items.pop();
     let number = items.pop().as_ref().and_then(to_integer).ok_or(ExtractionError::Damaged)?;
     items.push(Object::Reference((number, 0)));
@@ -164,7 +164,7 @@ pub(super) fn is_space(byte: u8) -> bool {
     byte == 0 || byte.is_ascii_whitespace()
 }
 
-fn is_regular(byte: u8) -> bool {
+fn is_regular_character(byte: u8) -> bool {
     !is_space(byte) && !matches!(byte, b'(' | b')' | b'<' | b'>' | b'[' | b']' | b'{' | b'}' | b'/' | b'%')
 }
 

@@ -32,8 +32,8 @@ enum Operand {
 
 /// Whether a rule's condition ends with an aggregation of Sigma 1, such as `| count() > 5`.
 pub(super) fn has_aggregation(root: &YamlNode) -> bool {
-    let conditions = root.get("detection").and_then(|section| section.get("condition"));
-    conditions.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).any(|text| text.contains('|'))
+    let conditions = root.get_non_null("detection").and_then(|section| section.get_non_null("condition"));
+    conditions.into_iter().flat_map(YamlNode::list_items_or_self).filter_map(YamlNode::text).any(|text| text.contains('|'))
 }
 
 /// Checks the selections and the condition in `detection` or `filter`.
@@ -61,7 +61,7 @@ pub(super) fn check_selections_and_condition(section: &YamlNode, is_filter: bool
 fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bool) -> Result<(), RuleError> {
     check_condition_limits(conditions)?;
 
-    for node in conditions.items() {
+    for node in conditions.list_items_or_self() {
         ensure(node.is_string(), node, "`condition` must be text")?;
         let text = node.text().unwrap_or_default();
         let search = match text.split_once('|') {
@@ -76,7 +76,7 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
 
 /// Checks the total size of the conditions, and their number of patterns such as `1 of selection_*`.
 fn check_condition_limits(conditions: &YamlNode) -> Result<(), RuleError> {
-    let texts = || conditions.items().iter().filter_map(YamlNode::text);
+    let texts = || conditions.list_items_or_self().iter().filter_map(YamlNode::text);
     let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
     ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
 
@@ -104,7 +104,7 @@ fn check_field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
     check_modifiers(key, &modifiers)?;
 
     // Each modifier must accept the type that the one before it produces.
-    for value in values.items() {
+    for value in values.list_items_or_self() {
         let mut current_type = infer_operand_type(value)?;
         for modifier in &modifiers {
             current_type = infer_type_after_modifier(modifier, current_type, value)?;
@@ -190,7 +190,7 @@ fn infer_type_after_modifier(modifier: &str, operand: Operand, value: &YamlNode)
         ("exists", _) => Err(needs("true or false")),
 
         // All others take text.
-        ("cidr", Text) if is_network(text) => Ok(Other),
+        ("cidr", Text) if is_address_or_network(text) => Ok(Other),
         ("cidr", _) => Err(needs("a network, as in `192.0.2.0/24`")),
         (_, Text) => type_check_text_modifier(modifier, value),
         _ => Err(needs("text; put the value in quotes")),
@@ -215,7 +215,7 @@ fn type_check_text_modifier(modifier: &str, value: &YamlNode) -> Result<Operand,
                 Err(needs(&format!("an expression that all pySigma versions accept: {cause}")).into_minor())
             }
         },
-        "windash" if count_leading_dashes(text) > DASHES_MAX => {
+        "windash" if count_option_prefixes(text) > DASHES_MAX => {
             Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).into_minor())
         }
         "base64" | "base64offset" | "fieldref" if has_wildcard(text) => Err(needs("text without `*` and `?`")),
@@ -226,7 +226,7 @@ fn type_check_text_modifier(modifier: &str, value: &YamlNode) -> Result<Operand,
 }
 
 /// The dashes and slashes that begin a word.
-fn count_leading_dashes(text: &str) -> usize {
+fn count_option_prefixes(text: &str) -> usize {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let triples = std::iter::once(' ').chain(text.chars()).zip(text.chars()).zip(text.chars().skip(1));
     triples.filter(|((before, dash), after)| !is_word(*before) && "-/".contains(*dash) && is_word(*after)).count()
@@ -242,7 +242,7 @@ fn has_wildcard(text: &str) -> bool {
 }
 
 /// Unlike the `ipnet` crate, Python refuses leading zeros.
-fn is_network(text: &str) -> bool {
+fn is_address_or_network(text: &str) -> bool {
     let is_address = text.split('/').next().is_some_and(|address| address.parse::<std::net::IpAddr>().is_ok());
     is_address && (!text.contains('/') || text.parse::<IpNet>().is_ok_and(|network| network == network.trunc()))
 }

@@ -16,7 +16,7 @@ const CORRELATIONS: &str =
 const COMPARISONS: &str = "gt gte lt lte eq neq";
 
 /// Checks the basic structure of a document, before templates are applied.
-pub(super) fn check_document(root: &YamlNode) -> Result<(), RuleError> {
+pub(super) fn check_document_structure(root: &YamlNode) -> Result<(), RuleError> {
     ensure(root.is_map(), root, "expected `title:` and the other keys of a rule")?;
     for (key, value) in root.members().iter().filter(|(key, _)| matches!(key.text(), Some("correlation" | "filter"))) {
         ensure(value.is_map(), key, "`correlation` and `filter` must have keys below them")?;
@@ -30,13 +30,13 @@ pub(super) fn check_document(root: &YamlNode) -> Result<(), RuleError> {
 
 pub(super) fn check_rule(root: &YamlNode) -> Result<(), RuleError> {
     check_metadata(root)?;
-    if let Some(section) = root.get("correlation") {
+    if let Some(section) = root.get_non_null("correlation") {
         return check_correlation(section);
     }
 
     check_log_source(require_key(root, "logsource")?)?;
 
-    let Some(filter) = root.get("filter") else {
+    let Some(filter) = root.get_non_null("filter") else {
         return detection::check_selections_and_condition(require_key(root, "detection")?, false);
     };
     require_key(filter, "rules")?;
@@ -46,11 +46,11 @@ pub(super) fn check_rule(root: &YamlNode) -> Result<(), RuleError> {
 }
 
 fn check_log_source(source: &YamlNode) -> Result<(), RuleError> {
-    let is_stated = ["category", "product", "service"].iter().any(|key| source.get(key).is_some());
+    let is_stated = ["category", "product", "service"].iter().any(|key| source.get_non_null(key).is_some());
     ensure(is_stated, source, "`logsource` needs a `category`, `product` or `service`")?;
 
     for key in ["category", "product", "service", "definition"] {
-        if let Some(value) = source.get(key) {
+        if let Some(value) = source.get_non_null(key) {
             ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
         }
     }
@@ -108,8 +108,8 @@ fn check_metadata_value(key: &str, value: &YamlNode) -> Result<(), RuleError> {
         "level" => check_one_of(value, key, LEVELS)?,
         "status" => check_one_of(value, key, STATUSES)?,
         "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
-        "tags" => value.items().iter().try_for_each(check_tag)?,
-        "related" => value.items().iter().try_for_each(check_relation)?,
+        "tags" => value.list_items_or_self().iter().try_for_each(check_tag)?,
+        "related" => value.list_items_or_self().iter().try_for_each(check_relation)?,
         _ => {}
     }
     Ok(())
@@ -134,10 +134,10 @@ fn check_correlation(section: &YamlNode) -> Result<(), RuleError> {
     check_timespan(require_key(section, "timespan")?)?;
     check_optional_correlation_keys(section)?;
 
-    match section.get("condition") {
+    match section.get_non_null("condition") {
         None if kind.starts_with("temporal") => Ok(()),
         Some(node) if kind.starts_with("temporal") && node.is_string() => {
-            check_rule_expression(node, section.get("rules"))
+            check_rule_expression(node, section.get_non_null("rules"))
         }
         _ => require_key(section, "rules").and_then(|_| check_threshold(require_key(section, "condition")?, &kind)),
     }
@@ -152,7 +152,7 @@ fn check_timespan(span: &YamlNode) -> Result<(), RuleError> {
 
 fn check_optional_correlation_keys(section: &YamlNode) -> Result<(), RuleError> {
     let check_optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
-        section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
+        section.get_non_null(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
     };
     check_optional("generate", |node| node.has_type(ScalarType::Boolean), "true or false")?;
     check_optional(
@@ -171,7 +171,7 @@ fn check_rule_expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<()
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
     ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
     condition::check_grammar_and_selection_names(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
-    let listed: BTreeSet<&str> = rules.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect();
+    let listed: BTreeSet<&str> = rules.into_iter().flat_map(YamlNode::list_items_or_self).filter_map(YamlNode::text).collect();
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 

@@ -26,7 +26,7 @@ pub(super) fn resolve_references(items: &mut [SigmaItem]) {
             match index.find_target(reference, position) {
                 Ok(Some(target)) => {
                     part.needs.push(target);
-                    index.check_name_is_loadable(part, reference);
+                    index.mark_unloadable_if_name_misresolves(part, reference);
                     if *is_filter {
                         index.count_filter_and_enforce_limit(part, reference, target);
                     }
@@ -102,7 +102,7 @@ impl RuleIndex {
     }
 
     /// Marks `part` as unloadable if pySigma would not find the intended rule by this name.
-    fn check_name_is_loadable(&self, part: &mut FilePart, reference: &SigmaRuleName) {
+    fn mark_unloadable_if_name_misresolves(&self, part: &mut FilePart, reference: &SigmaRuleName) {
         let SigmaRuleName { text, range } = reference;
         if resembles_id(text) && !self.ids.contains(text) {
             let cause = format!("pySigma treats the name `{}` as an id", escape_for_display(text));

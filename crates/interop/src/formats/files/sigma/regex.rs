@@ -195,7 +195,7 @@ fn parse_group_start(
 
     let flags: String = std::iter::from_fn(|| rest.next_if(|c| "aimsuxU-".contains(*c))).collect();
     match rest.next() {
-        next if !flags.is_empty() => check_flags(&flags, next),
+        next if !flags.is_empty() => parse_inline_flags(&flags, next),
         Some(':') => Ok(Parenthesis::Group),
         Some('P') if rest.next_if_eq(&'<').is_some() => parse_group_name(rest, names).map(|()| Parenthesis::Group),
         Some('<') if rest.peek().is_none_or(|next| !"=!".contains(*next)) => {
@@ -208,7 +208,7 @@ fn parse_group_start(
 }
 
 /// Checks flags and the character after them. In `(?i-s:`, those before the hyphen are turned on, the others off.
-fn check_flags(flags: &str, next: Option<char>) -> Result<Parenthesis, SigmaRegexError> {
+fn parse_inline_flags(flags: &str, next: Option<char>) -> Result<Parenthesis, SigmaRegexError> {
     let (on, off) = flags.split_once('-').unwrap_or((flags, ""));
     let are_common = !flags.ends_with('-')
         && on.chars().chain(off.chars()).all(|flag| "ims".contains(flag))

@@ -8,7 +8,7 @@ pub(super) fn ensure(holds: bool, node: &YamlNode, cause: &str) -> Result<(), Ru
 }
 
 pub(super) fn require_key<'n>(node: &'n YamlNode, key: &str) -> Result<&'n YamlNode, RuleError> {
-    node.get(key).ok_or_else(|| invalid_rule_error(node.at, &format!("`{key}` is missing")))
+    node.get_non_null(key).ok_or_else(|| invalid_rule_error(node.at, &format!("`{key}` is missing")))
 }
 
 pub(super) fn is_in_word_list(word: &str, words: &str) -> bool {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// Joins the under-indented lines of the quoted string or `[…]` at `at`. Line breaks become spaces, so offsets are preserved.
-pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<String> {
+pub(super) fn join_underindented_lines(source: &str, at: usize, is_quoted: bool) -> Option<String> {
     let (before, rest) = source.split_at_checked(at)?;
     let range = if is_quoted {
         at..at + closing_quote_offset(rest)?
@@ -52,7 +52,7 @@ pub(super) fn find_stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<u
 }
 
 /// Whether pySigma would parse part of this unquoted scalar as a key when it is inside brackets.
-pub(super) fn ends_early_in_flow(text: &str) -> bool {
+pub(super) fn needs_quotes_in_flow(text: &str) -> bool {
     text.contains('?') || text.starts_with(':')
 }
 

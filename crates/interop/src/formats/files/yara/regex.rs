@@ -104,7 +104,7 @@ pub(super) fn check_condition_regex(regex: &Regex, source: &str) -> Result<(), R
     check_yara_x_syntax(pattern, at + 1)?;
 
     ensure(!contains_node(&regex.ast, &is_unescaped_brace), at, "a literal `{` needs a backslash")?;
-    ensure(!contains_node(&regex.ast, &begins_empty), at, "YARA rejects an empty group or an empty first alternative")?;
+    ensure(!contains_node(&regex.ast, &has_empty_first_branch), at, "YARA rejects an empty group or an empty first alternative")?;
     if contains_node(&regex.ast, &has_excessive_count) {
         return Err(compile_error(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }
@@ -130,7 +130,7 @@ fn is_unescaped_brace(node: &Node) -> bool {
     matches!(node, Node::Literal(literal) if literal.byte == b'{' && literal.span.len() == 1)
 }
 
-fn begins_empty(node: &Node) -> bool {
+fn has_empty_first_branch(node: &Node) -> bool {
     match node {
         Node::Group(inner) => matches!(**inner, Node::Empty),
         Node::Alternation(nodes) => matches!(nodes.first(), Some(Node::Empty)),

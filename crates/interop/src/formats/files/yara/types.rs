@@ -67,13 +67,13 @@ impl TypeChecker<'_> {
         let mut left = self.infer_operand_type(first)?;
         for (operator, right) in chain.into_iter().rev() {
             let right = right.map(|right| self.infer_expression_type(right)).transpose()?;
-            left = self.check_operator(operator, &left, right.as_ref())?;
+            left = self.type_check_operator(operator, &left, right.as_ref())?;
         }
         self.depth = outer;
         Ok(left)
     }
 
-    fn check_operator(
+    fn type_check_operator(
         &self,
         operator: &Expression,
         left: &YaraType,
@@ -117,15 +117,15 @@ impl TypeChecker<'_> {
             }
 
             // `#a` and `#a in (from..to)` count the matches of the string `$a`.
-            E::Count(name) => self.check_string_name(at, name).map(|()| YaraType::Integer(None)),
+            E::Count(name) => self.check_anonymous_string_scope(at, name).map(|()| YaraType::Integer(None)),
             E::CountInRange { variable_name, from, to, .. } => {
-                self.check_string_name(at, variable_name)?;
+                self.check_anonymous_string_scope(at, variable_name)?;
                 self.check_range(from, to).map(|()| YaraType::Integer(None))
             }
 
             // `@a[n]` and `!a[n]` are the offset and length of the nth match, counted from 1.
             E::Offset { variable_name, occurence_number } | E::Length { variable_name, occurence_number } => {
-                self.check_string_name(at, variable_name)?;
+                self.check_anonymous_string_scope(at, variable_name)?;
                 self.check_and_evaluate_integer(occurence_number, 1).map(|_| YaraType::Integer(None))
             }
 
@@ -142,24 +142,24 @@ impl TypeChecker<'_> {
             }
 
             // `$a`, `$a at 100` and `$a in (0..100)`.
-            E::Variable(name) => self.check_string_name(at, name),
+            E::Variable(name) => self.check_anonymous_string_scope(at, name),
             E::VariableAt { variable_name, offset, .. } => {
-                self.check_string_name(at, variable_name)?;
+                self.check_anonymous_string_scope(at, variable_name)?;
                 self.check_and_evaluate_integer(offset, 0).map(drop)
             }
             E::VariableIn { variable_name, from, to, .. } => {
-                self.check_string_name(at, variable_name)?;
+                self.check_anonymous_string_scope(at, variable_name)?;
                 self.check_range(from, to)
             }
 
-            _ => self.check_quantified(at, test),
+            _ => self.check_quantified_expression(at, test),
         }
     }
 
     /// Checks a YARA expression with a quantifier, such as `2 of ($a*)` or `for any i in (1..3) : (...)`. In the
     /// syntax tree, `selection` is the quantifier (`2`, `any`) and `set` is what it counts. `at` is the
     /// expression's offset, for error messages. Other expressions pass.
-    fn check_quantified(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
+    fn check_quantified_expression(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
         // Only a plain `of` may count in percent, as in `50% of them`.
         let may_be_percent = matches!(test, E::For { body: None, .. } | E::ForRules { .. });
 
@@ -256,7 +256,7 @@ impl TypeChecker<'_> {
         ensure(bounds.is_none_or(|(from, to)| from <= to), from.span.start, "the range ends before it begins")
     }
 
-    fn check_string_name(&self, at: usize, name: &str) -> Result<(), RuleError> {
+    fn check_anonymous_string_scope(&self, at: usize, name: &str) -> Result<(), RuleError> {
         ensure(self.has_string || !name.is_empty(), at, "a string without a name is used outside `for` and `of`")
     }
 
@@ -339,14 +339,14 @@ impl TypeChecker<'_> {
             found.ok_or_else(|| compile_error(at, format!("`{}` is not defined here", escape_for_display(name))))?;
 
         for operation in &identifier.operations {
-            found = self.check_member_access(found, &operation.op, operation.span.start)?;
+            found = self.infer_member_access_type(found, &operation.op, operation.span.start)?;
         }
         Ok(found)
     }
 
     /// Returns the type of `owner.field`, `owner[index]` or `owner(arguments)`. An owner of unknown type allows all
     /// three.
-    fn check_member_access(
+    fn infer_member_access_type(
         &mut self,
         owner: YaraType,
         operation: &IdentifierOperationType,

@@ -3,8 +3,8 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::events::for_each_event;
-use super::identity::content_digest;
-use super::scalars::{parse_seconds, parse_uuid, parse_whole_number};
+use super::identity::hash_ignoring_whitespace;
+use super::scalars::{parse_unix_timestamp, parse_uuid, extract_integer_digits};
 use super::splice::EditCollector;
 use super::{Amendment, EventSummary, IntakeError, StatedLabel};
 use crate::formats::misp::{WRAPPER, labels};
@@ -24,8 +24,8 @@ impl EventSummary {
             _ => StatedLabel::Unreadable,
         };
 
-        let timestamp = event.get("timestamp").and_then(parse_seconds);
-        let digest = timestamp.is_none().then(|| content_digest(event));
+        let timestamp = event.get("timestamp").and_then(parse_unix_timestamp);
+        let digest = timestamp.is_none().then(|| hash_ignoring_whitespace(event));
         Self {
             uuid: event.get("uuid").and_then(parse_uuid),
             timestamp,
@@ -143,7 +143,7 @@ fn set_repeated_distribution_to_inherit(key: &str, list: &Value<'_>, repeated: u
 }
 
 fn read_distribution_level(element: &Value<'_>) -> Option<u8> {
-    parse_whole_number(element.get("distribution")?)?.parse().ok()
+    extract_integer_digits(element.get("distribution")?)?.parse().ok()
 }
 
 /// The strictest TLP level mentioned in the free text of an element or its children.

@@ -2,9 +2,9 @@
 
 use super::IntakeError;
 use super::error::EXPORT_HINT;
-use super::scalars::{is_blank, parse_seconds, parse_uuid};
+use super::scalars::{is_blank, parse_unix_timestamp, parse_uuid};
 use crate::formats::misp::{WRAPPER, not_misp_error, require_single_event};
-use crate::values::json::{self, Kind, Value, offset_in};
+use crate::values::json::{self, Kind, Value, find_token_offset};
 
 type Visit<'v, 'a> = &'v mut dyn FnMut(&Value<'a>) -> Result<(), IntakeError>;
 
@@ -34,7 +34,7 @@ fn visit_nested_events<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>)
         }
         (Kind::Object(members), Some(response)) if members.len() == 1 => visit_nested_events(text, response, visit),
         _ => {
-            check_event(value).map_err(|(error, token)| error.with_position(text, offset_in(text, token)))?;
+            check_event(value).map_err(|(error, token)| error.with_position(text, find_token_offset(text, token)))?;
             visit(value)
         }
     }
@@ -86,7 +86,7 @@ fn check_uuid_and_timestamp<'a>(event: &Value<'a>) -> Result<(), (IntakeError, &
     }
     if let Some(field) = event.get("timestamp")
         && !is_blank(Some(field))
-        && parse_seconds(field).is_none()
+        && parse_unix_timestamp(field).is_none()
     {
         let hint = "write seconds since 1970, or remove it and the hub sets it";
         return fail_at_value("the event has an invalid `timestamp`", hint, field);

@@ -158,8 +158,8 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             _ if value.raw == "null" => None,
             // A UUID in the usual form keeps its letter case: references to it are compared as text.
             "uuid" if value.raw.len() != "\"\"".len() + 36 => scalars::parse_uuid(value).map(|uuid| uuid.hyphenated()),
-            _ if TIMES.contains(&key) => scalars::parse_seconds(value).map(|seconds| seconds.to_string()),
-            _ if NUMBERS.contains(&key) => scalars::parse_whole_number(value),
+            _ if TIMES.contains(&key) => scalars::parse_unix_timestamp(value).map(|seconds| seconds.to_string()),
+            _ if NUMBERS.contains(&key) => scalars::extract_integer_digits(value),
             "value" if !is_string && has_whole_number_type(element) => Some(format_numeric_value(value)),
             _ if TEXTS.contains(&key) && !is_string => Some(value.raw.to_owned()),
             _ => None,
@@ -182,7 +182,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
 
 /// Writes `443.0` as `443`, and `true` as `1`. Anything else keeps its spelling.
 fn format_numeric_value(value: &Value<'_>) -> String {
-    if let Some(digits) = scalars::parse_whole_number(value) {
+    if let Some(digits) = scalars::extract_integer_digits(value) {
         return digits;
     }
     match scalars::parse_boolean(value) {

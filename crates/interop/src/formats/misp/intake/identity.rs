@@ -23,7 +23,7 @@ impl<'s> UuidDeriver<'s> {
 
     /// Hashes the whole content, so that two events with the same title do not replace each other.
     pub(super) fn derive_for_event(&self, event: &Value<'_>) -> ObjectUuid {
-        finalise_to_uuid(self.new_hasher("event").chain_update(content_digest(event)))
+        finalise_to_uuid(self.new_hasher("event").chain_update(hash_ignoring_whitespace(event)))
     }
 
     /// An element keeps its UUID in later versions of its event.
@@ -58,7 +58,7 @@ fn finalise_to_uuid(hasher: Sha256) -> ObjectUuid {
 }
 
 /// A digest of a value that indentation and line ends do not change.
-pub(super) fn content_digest(value: &Value<'_>) -> [u8; 32] {
+pub(super) fn hash_ignoring_whitespace(value: &Value<'_>) -> [u8; 32] {
     let mut in_string = false;
     let mut is_escaped = false;
     let is_layout = |byte: &u8| {

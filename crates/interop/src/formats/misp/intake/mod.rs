@@ -57,12 +57,12 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
         let event = document.get(WRAPPER).unwrap_or(document);
         lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
         Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event);
-        splice.keep_through(document.raw);
+        splice.advance_past_token(document.raw);
         count += 1;
         Ok(())
     })?;
 
-    splice.drop_rest();
+    splice.remove_remaining_text();
     splice.finish().apply(&mut text);
     if count > 1 {
         text.insert(0, b'[');

@@ -16,7 +16,7 @@ pub(super) fn is_blank(value: Option<&Value<'_>>) -> bool {
 }
 
 /// Whole seconds since 1970, from seconds or a finer unit, with or without a fraction, or from an ISO 8601 time (UTC by default).
-pub(super) fn parse_seconds(value: &Value<'_>) -> Option<u64> {
+pub(super) fn parse_unix_timestamp(value: &Value<'_>) -> Option<u64> {
     let text = value.text_or_number()?;
     let text = text.trim();
     let number = text.parse::<u64>().ok().or_else(|| {
@@ -35,7 +35,7 @@ pub(super) fn parse_seconds(value: &Value<'_>) -> Option<u64> {
 }
 
 /// The digits of a whole number, also where it is padded or written as `3.0`.
-pub(super) fn parse_whole_number(value: &Value<'_>) -> Option<String> {
+pub(super) fn extract_integer_digits(value: &Value<'_>) -> Option<String> {
     let text = value.text_or_number()?;
     let (digits, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
     let is_whole = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,6 +1,6 @@
 //! Edits to a text, collected in document order and applied in place.
 
-use crate::values::json::offset_in;
+use crate::values::json::find_token_offset;
 
 /// Collects edits, which must be added in document order.
 pub(super) struct EditCollector<'a> {
@@ -32,24 +32,24 @@ impl<'a> EditCollector<'a> {
 
     pub(super) fn replace(&mut self, token: &str, with: &str) {
         if token != with {
-            self.record_edit(offset_in(self.text, token), token.len(), with);
+            self.record_edit(find_token_offset(self.text, token), token.len(), with);
         }
     }
 
     pub(super) fn insert_at_container_start(&mut self, container: &str, text: &str) {
-        self.record_edit(offset_in(self.text, container) + 1, 0, text);
+        self.record_edit(find_token_offset(self.text, container) + 1, 0, text);
     }
 
     /// Replaces the text between the last processed position and `token`.
     pub(super) fn replace_text_before_token(&mut self, token: &str, with: &str) {
-        self.record_edit(self.done, offset_in(self.text, token) - self.done, with);
+        self.record_edit(self.done, find_token_offset(self.text, token) - self.done, with);
     }
 
-    pub(super) fn keep_through(&mut self, token: &str) {
-        self.done = offset_in(self.text, token) + token.len();
+    pub(super) fn advance_past_token(&mut self, token: &str) {
+        self.done = find_token_offset(self.text, token) + token.len();
     }
 
-    pub(super) fn drop_rest(&mut self) {
+    pub(super) fn remove_remaining_text(&mut self) {
         self.record_edit(self.done, self.text.len() - self.done, "");
     }
 

@@ -11,7 +11,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::annotation_event::annotated_event_uuid;
-use super::element::add_label_tags;
+use super::element::add_labels_and_complete_tags;
 use super::fields::{uuid_at, uuid_of};
 use super::markings::ElementLabels;
 use super::tree::{copy_selected_non_null_fields, scalar_to_string};
@@ -71,7 +71,7 @@ pub struct Annotation {
 impl Annotation {
     /// When it last changed, as text that sorts by time.
     pub fn modified(&self) -> String {
-        sortable_modified_time(self.own.kind, &self.fields)
+        format_sortable_modified_time(self.own.kind, &self.fields)
     }
 
     /// The fields to send to a MISP server, with UUIDs that it accepts. Replies are omitted, since they are sent separately.
@@ -94,7 +94,7 @@ impl Annotation {
     }
 }
 
-fn sortable_modified_time(kind: ElementKind, fields: &Fields) -> String {
+fn format_sortable_modified_time(kind: ElementKind, fields: &Fields) -> String {
     match kind {
         ElementKind::Proposal => format!("{:0>20}", scalar_to_string(fields.get("timestamp"))),
         _ => scalar_to_string(fields.get("modified")).replace('T', " "),
@@ -157,7 +157,7 @@ impl ServedEvent {
         match element.kind() {
             ElementKind::Event => self.markings.container(),
             ElementKind::Attribute | ElementKind::Object => self.markings.get_for_attribute_or_object(uuid.as_ref()),
-            _ => uuid.and_then(|uuid| self.markings.find_by_uuid(&uuid)).unwrap_or(self.markings.container()),
+            _ => uuid.and_then(|uuid| self.markings.find_labels_by_uuid(&uuid)).unwrap_or(self.markings.container()),
         }
     }
 
@@ -186,7 +186,7 @@ impl ServedEvent {
             subject
         };
 
-        add_label_tags(&mut fields, &own.labels, None);
+        add_labels_and_complete_tags(&mut fields, &own.labels, None);
         Annotation { own, subject, fields }
     }
 

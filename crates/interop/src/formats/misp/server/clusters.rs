@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::annotations::{resolve_creator, restore_lowered_distribution};
 use super::fields::uuid_of;
-use super::galaxies::{TAG_PREFIX, copy_standalone};
+use super::galaxies::{TAG_PREFIX, copy_with_id_and_labels};
 use super::number::derive_v8_uuid;
 use super::tree::{copy_selected_non_null_fields, scalar_to_string};
 use super::{ElementKind, Fields, Organisation, ServedEvent, is_true, members, members_mut, number_of, portable_uuid};
@@ -167,11 +167,11 @@ impl CustomCluster {
     /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
     /// restricted clusters and relations yield nothing.
     pub(super) fn shareable_relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
-        let own = if is_true(self.fields.get("published")) { shareable_distribution(&self.fields) } else { None };
+        let own = if is_true(self.fields.get("published")) { read_distribution_if_shareable(&self.fields) } else { None };
         members(&self.fields, RELATIONS).filter_map(move |relation| {
             let target =
                 ObjectUuid::parse_hyphenated(&scalar_to_string(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;
-            Some((target, shareable_distribution(relation)?.min(own.clone()?)))
+            Some((target, read_distribution_if_shareable(relation)?.min(own.clone()?)))
         })
     }
 
@@ -264,7 +264,7 @@ impl ServedEvent {
         let found = self.elements(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
         let custom = found.iter().filter_map(|element| {
             let uuid = element.uuid()?;
-            let mut fields = copy_standalone(self, element.fields, &uuid, &[]);
+            let mut fields = copy_with_id_and_labels(self, element.fields, &uuid, &[]);
             fields.insert("distribution".into(), self.element_labels(element).distribution_level().into());
             fields.entry("Orgc").or_insert_with(|| self.fields.get("Orgc").cloned().unwrap_or_default());
             CustomCluster::from_fields(element.parent?, fields)
@@ -287,7 +287,7 @@ fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) 
 }
 
 /// The distribution of a cluster or relation, if nothing keeps it within the community.
-fn shareable_distribution(element: &Fields) -> Option<String> {
+fn read_distribution_if_shareable(element: &Fields) -> Option<String> {
     let is_restricted = is_true(element.get("local"))
         || members(element, "Tag").any(|tag| is_stricter_than_green(&scalar_to_string(tag.get("name"))));
     Some(scalar_to_string(element.get("distribution")))

@@ -59,7 +59,7 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
         RecordSchema::Attribute => repair_type_and_category(element),
         // A relation needs its cluster's UUID as its source.
         RecordSchema::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
-            replace_field(element, "GalaxyClusterRelation", None);
+            replace_field_recording_original(element, "GalaxyClusterRelation", None);
         }
         RecordSchema::RelatedEvent => is_usable &= element.contains_key("Event"),
         _ => {}
@@ -71,7 +71,7 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
 fn remove_reserved_fields(element: &mut Fields, kind: RecordSchema) {
     let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
     for key in &reserved {
-        replace_field(element, key, None);
+        replace_field_recording_original(element, key, None);
     }
 }
 
@@ -83,7 +83,7 @@ fn repair_member_by_rule(element: &mut Fields, key: &str, rule: FieldRule, times
         FieldRule::One(inner_kind) => match element.get_mut(key) {
             None => {}
             Some(Value::Object(inner)) => return repair_element(inner, inner_kind, timestamp),
-            Some(_) => replace_field(element, key, None),
+            Some(_) => replace_field_recording_original(element, key, None),
         },
         rule => return repair_field(element, key, rule, timestamp),
     }
@@ -92,7 +92,7 @@ fn repair_member_by_rule(element: &mut Fields, key: &str, rule: FieldRule, times
 
 fn repair_list(element: &mut Fields, key: &str, kind: RecordSchema, timestamp: u64) {
     let Some(list) = element.get_mut(key) else { return };
-    let Value::Array(members) = list else { return replace_field(element, key, Some(json!([]))) };
+    let Value::Array(members) = list else { return replace_field_recording_original(element, key, Some(json!([]))) };
     let is_unusable =
         |member: &mut Value| !member.as_object_mut().is_some_and(|member| repair_element(member, kind, timestamp));
     let unusable: Vec<Value> = members.extract_if(.., is_unusable).collect();
@@ -112,7 +112,7 @@ enum FieldRepair {
 }
 
 impl FieldRepair {
-    fn valid_or(is_valid: bool, otherwise: Self) -> Self {
+    fn accept_if_valid_or(is_valid: bool, otherwise: Self) -> Self {
         if is_valid { Self::Valid } else { otherwise }
     }
 
@@ -121,7 +121,7 @@ impl FieldRepair {
     }
 
     /// Converts `value` to its `canonical` spelling, unless it has that already.
-    fn respell(value: &Value, canonical: String) -> Self {
+    fn convert_unless_canonical(value: &Value, canonical: String) -> Self {
         if value.as_str() == Some(canonical.as_str()) { Self::Valid } else { Self::Converted(canonical.into()) }
     }
 
@@ -146,7 +146,7 @@ fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64
     match outcome {
         FieldRepair::Valid => {}
         FieldRepair::Converted(value) => drop(element.insert(key.to_owned(), value)),
-        FieldRepair::Replaced(value) => replace_field(element, key, value),
+        FieldRepair::Replaced(value) => replace_field_recording_original(element, key, value),
         FieldRepair::Unusable => return false,
     }
     true
@@ -167,27 +167,27 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         {
             Valid
         }
-        FieldRule::NotNull => FieldRepair::valid_or(!value.is_null(), Replaced(None)),
+        FieldRule::NotNull => FieldRepair::accept_if_valid_or(!value.is_null(), Replaced(None)),
 
         // Texts. The last argument of each call is the repair to use if the value does not fit.
         FieldRule::Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
         FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
         FieldRule::Required => FieldRepair::convert_to_text_or(value, Unusable),
         FieldRule::Name => {
-            FieldRepair::valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
+            FieldRepair::accept_if_valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
         }
-        FieldRule::Base64 => FieldRepair::valid_or(text.is_some_and(is_base64), Replaced(None)),
+        FieldRule::Base64 => FieldRepair::accept_if_valid_or(text.is_some_and(is_base64), Replaced(None)),
 
         // A model names the kind of element that a note or relationship refers to, such as `Attribute`.
-        FieldRule::Model => FieldRepair::valid_or(text.is_some_and(schema::accepts_analyst_data), Replaced(None)),
-        FieldRule::RequiredModel => FieldRepair::valid_or(text.is_some_and(schema::accepts_analyst_data), Unusable),
+        FieldRule::Model => FieldRepair::accept_if_valid_or(text.is_some_and(schema::accepts_analyst_data), Replaced(None)),
+        FieldRule::RequiredModel => FieldRepair::accept_if_valid_or(text.is_some_and(schema::accepts_analyst_data), Unusable),
 
         // Flags and numbers.
-        FieldRule::Flag => FieldRepair::valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
-        FieldRule::Integer => FieldRepair::valid_or(parse_integer(value).is_some(), Replaced(None)),
-        FieldRule::Score => FieldRepair::valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable),
+        FieldRule::Flag => FieldRepair::accept_if_valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
+        FieldRule::Integer => FieldRepair::accept_if_valid_or(parse_integer(value).is_some(), Replaced(None)),
+        FieldRule::Score => FieldRepair::accept_if_valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable),
         FieldRule::Level { min, max, default } => match parse_integer(value) {
-            Some(level) if (min..=max).contains(&level) => FieldRepair::respell(value, level.to_string()),
+            Some(level) if (min..=max).contains(&level) => FieldRepair::convert_unless_canonical(value, level.to_string()),
             _ => FieldRepair::replace_with(default),
         },
 
@@ -207,11 +207,11 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
     let text = value.as_str();
     match rule {
         FieldRule::Timestamp => match timestamps::parse_event_time(value) {
-            Some(seconds) => FieldRepair::respell(value, seconds.to_string()),
+            Some(seconds) => FieldRepair::convert_unless_canonical(value, seconds.to_string()),
             None => FieldRepair::replace_with(&timestamp.to_string()),
         },
         FieldRule::Date => match text.and_then(|text| text.get(..10)) {
-            Some(day) if timestamps::is_portable_iso_8601(day) => FieldRepair::respell(value, day.to_owned()),
+            Some(day) if timestamps::is_portable_iso_8601(day) => FieldRepair::convert_unless_canonical(value, day.to_owned()),
             _ => FieldRepair::replace_with(&timestamps::format_utc_date(timestamp)),
         },
         FieldRule::Seen if text.is_some_and(timestamps::is_portable_iso_8601) => Valid,
@@ -232,10 +232,10 @@ fn repair_type_and_category(attribute: &mut Fields) {
     let category = default_category(replacement.as_deref().unwrap_or(stated));
 
     if let Some(type_name) = replacement {
-        replace_field(attribute, "type", Some(type_name.into()));
+        replace_field_recording_original(attribute, "type", Some(type_name.into()));
     }
     if !has_category {
-        replace_field(attribute, "category", category.map(Value::from));
+        replace_field_recording_original(attribute, "category", category.map(Value::from));
     }
 }
 
@@ -255,7 +255,7 @@ fn is_usable_type(name: &str, value: &str) -> bool {
     default_category(name).is_some() && (name != "datetime" || timestamps::is_portable_iso_8601(value))
 }
 
-fn replace_field(element: &mut Fields, key: &str, value: Option<Value>) {
+fn replace_field_recording_original(element: &mut Fields, key: &str, value: Option<Value>) {
     let original = match value {
         Some(value) => element.insert(key.to_owned(), value),
         None => element.remove(key),

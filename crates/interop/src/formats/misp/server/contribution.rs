@@ -82,10 +82,10 @@ impl Contribution {
         let creator = creator.choose_replacement(event);
 
         // Copy the rest as the client wrote it, adding UUIDs to elements that have none.
-        let mut out = begin_with_server_fields(uuid, timestamp, creator);
+        let mut out = begin_event_with_server_fields(uuid, timestamp, creator);
         let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
         for (key, value) in event.fields().filter(|(key, _)| !is_set_by_server(key, creator)) {
-            element_writer.write_field(key, value, &mut out);
+            element_writer.write_field_completing_elements(key, value, &mut out);
         }
 
         // Read the title (`info`) and the flag first, because the result then takes over the input's buffer.
@@ -97,7 +97,7 @@ impl Contribution {
 }
 
 /// Begins an event with the fields that the server sets.
-fn begin_with_server_fields(uuid: ObjectUuid, timestamp: u64, creator: Option<&Organisation>) -> RawJsonWriter {
+fn begin_event_with_server_fields(uuid: ObjectUuid, timestamp: u64, creator: Option<&Organisation>) -> RawJsonWriter {
     let mut out = RawJsonWriter::begin_event();
     out.write_text_field("uuid", &uuid.hyphenated());
     out.write_text_field("timestamp", &timestamp.to_string());

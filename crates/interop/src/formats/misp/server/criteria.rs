@@ -118,7 +118,7 @@ impl SearchCriteria {
     /// # Errors
     /// A parameter is invalid or unknown.
     pub fn read_index(query: &Fields, now: u64) -> Result<Self, CriteriaError> {
-        let query = parameters::rename_index_parameters(query);
+        let query = parameters::convert_index_to_search_parameters(query);
         let criteria = Self::read_with_match_mode(&query, RestSearchScope::Events, MatchMode::ObservableOrPart, now)?;
         refuse_unknown(&query, &INDEX_OPTIONS).map(|()| criteria)
     }
@@ -215,14 +215,14 @@ impl SearchCriteria {
 
     /// Whether evaluating the search requires the event's content.
     pub fn asks_for_content(&self) -> bool {
-        self.attribute.needs_attribute() || self.attribute.uuid.is_some() || self.attribute.anywhere.is_some()
+        self.attribute.requires_matching_attribute() || self.attribute.uuid.is_some() || self.attribute.anywhere.is_some()
     }
 
     /// Whether the event itself or any of its attributes matches.
     pub fn accept_event(&self, event: &ServedEvent) -> bool {
         let fields = event.fields();
         let texts = || tag_names(fields).chain([text_field(fields, "info")]);
-        let is_itself = !self.attribute.needs_attribute()
+        let is_itself = !self.attribute.requires_matching_attribute()
             && passes_filter(&self.attribute.uuid, [text_field(fields, "uuid")])
             && self.attribute.anywhere.as_ref().is_none_or(|terms| terms.matches_values(texts()));
         is_itself || event.attributes().any(|(object, attribute)| self.accept_attribute(event, object, attribute))
@@ -235,7 +235,7 @@ impl SearchCriteria {
 
     /// Whether attributes are selected by nothing but `uuid`, `type`, `to_ids` and `deleted`, and are not sorted.
     pub fn is_plain(&self) -> bool {
-        self.attribute.is_plain() && self.event.excluded_tags.is_none() && !self.metadata && self.order.is_none()
+        self.attribute.has_only_basic_filters() && self.event.excluded_tags.is_none() && !self.metadata && self.order.is_none()
     }
 
     /// Whether the search is [plain](Self::is_plain), and `uuid` does not single out attributes of this event.
@@ -264,7 +264,7 @@ impl SearchCriteria {
     /// Whether an attribute is kept in a matching event or object. As in MISP, `deleted`, `to_ids` and excluded tags remove
     /// attributes, while other filters only select results.
     pub fn keeps(&self, attribute: &Fields) -> bool {
-        self.attribute.keeps_attribute(attribute) && self.has_no_excluded_tag(attribute)
+        self.attribute.passes_flags_and_blocked_tags(attribute) && self.has_no_excluded_tag(attribute)
     }
 
     /// Removes the elements that the search does not [keep](Self::keeps) from an event.

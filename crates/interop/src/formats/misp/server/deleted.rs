@@ -83,7 +83,7 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     collect_deleted_uuids(event, &mut gone);
 
     let mut out = RawJsonWriter::begin_event();
-    event.fields().for_each(|(key, value)| write_field(key, value, ChildDeletion::Stays(&gone), &mut out));
+    event.fields().for_each(|(key, value)| write_field_erasing_deleted(key, value, ChildDeletion::Stays(&gone), &mut out));
     Ok(out.end_event().finish_into_buffer(document))
 }
 
@@ -101,7 +101,7 @@ pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseErr
     let remaining = event
         .fields()
         .filter(|(key, _)| EVENT.contains(key) || is_distribution_or_tag_key(key) || DELETABLE.contains(key));
-    remaining.for_each(|(key, value)| write_field(key, value, ChildDeletion::GoesAt(now), &mut out));
+    remaining.for_each(|(key, value)| write_field_erasing_deleted(key, value, ChildDeletion::GoesAt(now), &mut out));
     Ok(out.end_event().finish())
 }
 
@@ -123,7 +123,7 @@ fn collect_deleted_uuids(element: &Value<'_>, gone: &mut BTreeSet<ObjectUuid>) {
     }
 }
 
-fn write_field(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &mut RawJsonWriter) {
+fn write_field_erasing_deleted(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &mut RawJsonWriter) {
     out.write_key(key);
     match value.kind {
         Kind::Array(_) | Kind::Long(_) if DELETABLE.contains(&key) || REFERRING.contains(&key) => {
@@ -138,10 +138,10 @@ fn write_field(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &m
 /// Writes one member of `list`, erasing its content if it or its parent is deleted.
 fn write_member_erasing_deleted(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
     let ChildDeletion::Stays(deleted_uuids) = deletion else {
-        return write_deleted_member(list, member, deletion, out);
+        return write_tombstone(list, member, deletion, out);
     };
     if DELETABLE.contains(&list) && is_true(member.get("deleted")) {
-        return write_deleted_member(list, member, ChildDeletion::Gone, out);
+        return write_tombstone(list, member, ChildDeletion::Gone, out);
     }
     if !member.is_object() {
         return out.write_value(member.raw);
@@ -154,13 +154,13 @@ fn write_member_erasing_deleted(list: &str, member: &Value<'_>, deletion: ChildD
         if refers_to_deleted && COPIES.contains(&key) {
             continue;
         }
-        write_field(key, value, deletion, out);
+        write_field_erasing_deleted(key, value, deletion, out);
     }
     out.write_closing_bracket('}');
 }
 
 /// Writes only the identity and labels of a deleted member of `list`, with placeholders for its content.
-fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
+fn write_tombstone(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
     out.write_opening_bracket('{');
     for (key, value) in member.fields() {
         let is_object_structure = list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
@@ -171,7 +171,7 @@ fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<
             let previous = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
             out.write_text_field(key, &now.0.max(previous.saturating_add(1)).to_string());
         } else if IDENTITY.contains(&key) || is_distribution_or_tag_key(key) || is_object_structure {
-            write_field(key, value, deletion, out);
+            write_field_erasing_deleted(key, value, deletion, out);
         }
     }
 

@@ -33,13 +33,13 @@ impl<W: Write> DocumentWriter<W> {
                 Some(Value::Array(members)) => std::mem::take(members),
                 _ => continue,
             };
-            members.into_iter().try_for_each(|member| self.add_member(list, &member))?;
+            members.into_iter().try_for_each(|member| self.write_list_member(list, &member))?;
         }
         Ok(())
     }
 
     /// Writes one element. All members of a list come one after the other.
-    pub(super) fn add_member(&mut self, list: &'static str, member: &Value) -> io::Result<()> {
+    pub(super) fn write_list_member(&mut self, list: &'static str, member: &Value) -> io::Result<()> {
         if self.lists.last() == Some(&list) {
             self.out.write_all(b",")?;
         } else {

@@ -69,14 +69,14 @@ impl ElementAddition {
             return Err(not_misp_error("expected an element or a list of elements"));
         }
 
-        let change = Self::write_update(elements, list, NewElementWriter::new(uuid_seed, now.0));
+        let change = Self::serialise_as_event_update(elements, list, NewElementWriter::new(uuid_seed, now.0));
 
         // Read the UUIDs back from the update, because the writer has filled in the missing ones.
         Ok(Self { uuids: read_element_uuids(&change, list)?, change })
     }
 
     /// Writes an event that has only these elements.
-    fn write_update(elements: &[Value<'_>], list: ElementKind, mut element_writer: NewElementWriter) -> Vec<u8> {
+    fn serialise_as_event_update(elements: &[Value<'_>], list: ElementKind, mut element_writer: NewElementWriter) -> Vec<u8> {
         let mut out = RawJsonWriter::begin_event();
         out.write_key(list.key());
         out.write_opening_bracket('[');

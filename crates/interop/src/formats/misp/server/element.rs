@@ -63,16 +63,16 @@ fn complete_common_fields<'m>(
         derive_v8_uuid(&[b"element", &parent.event.0, content.as_bytes()])
     });
 
-    set_local_fields(element, uuid, labels, parent);
+    replace_ids_and_distribution(element, uuid, labels, parent);
     set_common_defaults(element, parent);
 
     // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
-    add_label_tags(element, labels, Some(markings.container()));
+    add_labels_and_complete_tags(element, labels, Some(markings.container()));
     (uuid, labels)
 }
 
 /// Replaces the source's IDs, distribution and sharing group, which are local to a server.
-fn set_local_fields(element: &mut Fields, uuid: ObjectUuid, labels: &ElementLabels, parent: &ElementContext<'_>) {
+fn replace_ids_and_distribution(element: &mut Fields, uuid: ObjectUuid, labels: &ElementLabels, parent: &ElementContext<'_>) {
     let overrides: [(&str, Value); 5] = [
         ("uuid", uuid.hyphenated().into()),
         ("id", parent.numbering.number_of(&uuid).to_string().into()),
@@ -98,7 +98,7 @@ fn set_common_defaults(element: &mut Fields, parent: &ElementContext<'_>) {
 }
 
 /// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.
-pub(super) fn add_label_tags(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
+pub(super) fn add_labels_and_complete_tags(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
     normalise_tag_list(element);
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
@@ -127,7 +127,7 @@ fn find_missing_labels<'l>(
     labels: &'l ElementLabels,
     event: Option<&ElementLabels>,
 ) -> Vec<&'l str> {
-    let repeated = list_schemes_to_repeat(own_tags, labels, event);
+    let repeated = list_label_prefixes_to_repeat(own_tags, labels, event);
 
     let mut missing = Vec::new();
     for label in &labels.tags {
@@ -152,7 +152,7 @@ fn is_inherited(label: &str, event: Option<&ElementLabels>) -> bool {
 }
 
 /// Lists the prefixes of the labels that an element must state even if it inherits them.
-fn list_schemes_to_repeat(
+fn list_label_prefixes_to_repeat(
     own_tags: &[&str],
     labels: &ElementLabels,
     event: Option<&ElementLabels>,

@@ -59,7 +59,7 @@ impl ServedEvent {
 
 /// Gives a report without a distribution that of its marking, or the narrowest if that is unknown.
 fn complete_report_distribution(report: &mut Fields, markings: &EventLabels) {
-    let level = match uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid)) {
+    let level = match uuid_of(report).and_then(|uuid| markings.find_labels_by_uuid(&uuid)) {
         Some(labels) => labels.distribution_level_within_parent(markings.container()),
         None => Distribution::Organisation.to_level_string(),
     };
@@ -134,7 +134,7 @@ impl GroupRestorer<'_> {
         let uuid = uuid_of(element);
         let labels = match list {
             "Attribute" | "Object" => self.markings.get_for_attribute_or_object(uuid.as_ref()),
-            "EventReport" => self.markings.find_by_uuid(&uuid?)?,
+            "EventReport" => self.markings.find_labels_by_uuid(&uuid?)?,
             _ => return None,
         };
         self.find_group(labels)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::element::add_label_tags;
+use super::element::add_labels_and_complete_tags;
 use super::fields::uuid_of;
 use super::{EventName, Fields, IndexEntry, ServedEvent, is_true, members, number_of};
 
@@ -41,7 +41,7 @@ impl Galaxy {
         let Some(uuid) = uuid_of(cluster).filter(|uuid| !self.clusters.contains_key(uuid)) else { return 0 };
 
         // Link the cluster to the numeric id that its galaxy has on this server.
-        let mut fields = copy_standalone(event, cluster, &uuid, &[]);
+        let mut fields = copy_with_id_and_labels(event, cluster, &uuid, &[]);
         fields.insert("galaxy_id".into(), number_of(galaxy_uuid).to_string().into());
 
         let bytes = json!(fields).to_string().len();
@@ -80,7 +80,7 @@ impl Galaxies {
 
         // The first time, copy the galaxy's own fields without its clusters.
         let known = self.by_uuid.entry(uuid).or_insert_with(|| {
-            let fields = copy_standalone(event, galaxy, &uuid, &[CLUSTERS]);
+            let fields = copy_with_id_and_labels(event, galaxy, &uuid, &[CLUSTERS]);
             self.len += json!(fields).to_string().len();
             Galaxy { fields, clusters: BTreeMap::new() }
         });
@@ -114,7 +114,7 @@ impl Galaxies {
 }
 
 /// Copies an element for use outside its event, adding its numeric ID and its inherited labels.
-pub(super) fn copy_standalone(
+pub(super) fn copy_with_id_and_labels(
     event: &ServedEvent,
     element: &Fields,
     uuid: &ObjectUuid,
@@ -123,7 +123,7 @@ pub(super) fn copy_standalone(
     let remaining = element.iter().filter(|(key, _)| !omitted_keys.contains(&key.as_str()));
     let mut fields: Fields = remaining.map(|(key, value)| (key.clone(), value.clone())).collect();
     fields.insert("id".into(), number_of(uuid).to_string().into());
-    add_label_tags(&mut fields, event.markings.find_by_uuid(uuid).unwrap_or(event.markings.container()), None);
+    add_labels_and_complete_tags(&mut fields, event.markings.find_labels_by_uuid(uuid).unwrap_or(event.markings.container()), None);
     fields
 }
 

@@ -116,7 +116,7 @@ impl EventHistory {
                 remember_tags(&portion.fields, &mut self.event_tags, &mut self.names);
             }
             for list in DELETABLE {
-                members(&portion.fields, list).for_each(|element| self.add_element(list, None, element, was_fetched));
+                members(&portion.fields, list).for_each(|element| self.record_element_version(list, None, element, was_fetched));
             }
         }
         self.record_removals(version);
@@ -131,7 +131,7 @@ impl EventHistory {
 
         // The outline is flat: an object's inner elements follow it directly. So the last outer one is their parent.
         let mut object = None;
-        for element in outline.elements() {
+        for element in outline.decode_elements() {
             let parent = if element.is_inner { object } else { None };
             object = parent.or(Some(element.uuid));
             self.record_outline_element(element, parent, version);
@@ -248,9 +248,9 @@ impl EventHistory {
             for mut element in std::mem::take(elements) {
                 self.write_tombstones_until(position + 1, next_list, document)?;
                 if let Value::Object(fields) = &mut element {
-                    self.apply_to_element(fields);
+                    self.update_timestamp_and_add_removals(fields);
                 }
-                document.add_member(list, &element)?;
+                document.write_list_member(list, &element)?;
             }
         }
         Ok(())
@@ -271,7 +271,7 @@ impl EventHistory {
     }
 
     /// Records an element of the version that is being added, and how it differs from the previous version.
-    fn add_element(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
+    fn record_element_version(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
         let Some(uuid) = uuid_of(fields) else { return };
         let content = Some(hash_content(fields));
         let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory::new(list, parent, fields, content));
@@ -290,28 +290,28 @@ impl EventHistory {
         // A MISP object contains elements of its own.
         if list == "Object" {
             element.template = Some(Box::new(copy_template_fields(fields)));
-            self.add_inner_elements(uuid, fields, was_fetched);
+            self.record_inner_element_versions(uuid, fields, was_fetched);
         }
     }
 
     /// Records the elements inside a MISP object.
-    fn add_inner_elements(&mut self, object_uuid: ObjectUuid, object: &Fields, was_fetched: bool) {
+    fn record_inner_element_versions(&mut self, object_uuid: ObjectUuid, object: &Fields, was_fetched: bool) {
         for list in IN_OBJECT {
             for inner in members(object, list) {
-                self.add_element(list, Some(object_uuid), inner, was_fetched);
+                self.record_element_version(list, Some(object_uuid), inner, was_fetched);
             }
         }
     }
 
-    fn apply_to_element(&self, fields: &mut Fields) {
+    fn update_timestamp_and_add_removals(&self, fields: &mut Fields) {
         let Some((uuid, element)) = uuid_of(fields).and_then(|uuid| self.elements.get_key_value(&uuid)) else { return };
         if element.timestamp > timestamp_of(fields) {
             fields.insert("timestamp".into(), element.timestamp.to_string().into());
         }
-        self.add_removals(uuid, element, fields);
+        self.add_deletion_markers(uuid, element, fields);
     }
 
-    fn add_removals(&self, uuid: &ObjectUuid, element: &ElementHistory, fields: &mut Fields) {
+    fn add_deletion_markers(&self, uuid: &ObjectUuid, element: &ElementHistory, fields: &mut Fields) {
         mark_removed_tags(fields, &element.tags);
         if element.has_file && is_true(fields.get("deleted")) && scalar_to_string(fields.get("value")) == DELETED {
             empty_file(fields);
@@ -321,7 +321,7 @@ impl EventHistory {
             return;
         }
         for list in IN_OBJECT {
-            members_mut(fields, list).for_each(|inner| self.apply_to_element(inner));
+            members_mut(fields, list).for_each(|inner| self.update_timestamp_and_add_removals(inner));
             self.build_tombstones(list, Some(*uuid)).for_each(|tombstone| append_member(fields, list, tombstone));
         }
         // Also needed for a restored object, because the server stamped its attributes with the time of deletion.
@@ -331,7 +331,7 @@ impl EventHistory {
     }
 
     fn write_tombstones(&self, list: &'static str, document: &mut DocumentWriter<impl Write>) -> io::Result<()> {
-        self.build_tombstones(list, None).try_for_each(|tombstone| document.add_member(list, &tombstone))
+        self.build_tombstones(list, None).try_for_each(|tombstone| document.write_list_member(list, &tombstone))
     }
 
     fn build_tombstones(&self, list: &'static str, parent: Option<ObjectUuid>) -> impl Iterator<Item = Value> {
@@ -348,7 +348,7 @@ impl EventHistory {
         fields.insert("uuid".into(), uuid.hyphenated().into());
         fields.insert("timestamp".into(), element.timestamp.to_string().into());
         fields.insert("distribution".into(), OWN_ORGANISATION.into());
-        self.add_removals(uuid, element, &mut fields);
+        self.add_deletion_markers(uuid, element, &mut fields);
         fields.into()
     }
 }

@@ -9,7 +9,7 @@ use cresset_protocol::object::units::Units;
 
 use super::restricted_parts::tighten_markings_from_parts;
 use crate::formats::misp::{Distribution, MispReceiver, write_labels};
-use crate::values::labelling::condition_tags;
+use crate::values::labelling::format_condition_tags;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ElementLabels {
@@ -39,7 +39,7 @@ impl ElementLabels {
 
     /// Tags that give an element elsewhere the same marking, embargo and terms of use included.
     pub(super) fn all_tags(&self) -> Vec<String> {
-        [self.tags.clone(), condition_tags(&self.marking)].concat()
+        [self.tags.clone(), format_condition_tags(&self.marking)].concat()
     }
 
     /// Whether these labels are at least as strict as `other`.
@@ -128,7 +128,7 @@ impl EventLabels {
     }
 
     /// The labels of a report, note or other element, falling back to the attribute or object with that UUID.
-    pub(super) fn find_by_uuid(&self, uuid: &ObjectUuid) -> Option<&ElementLabels> {
+    pub(super) fn find_labels_by_uuid(&self, uuid: &ObjectUuid) -> Option<&ElementLabels> {
         self.distinct.get(*self.others.get(uuid).or_else(|| self.by_uuid.get(uuid))?)
     }
 

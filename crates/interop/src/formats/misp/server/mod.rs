@@ -100,7 +100,7 @@ pub use revision::{Revision, stated_version};
 pub use served_event::ServedEvent;
 pub use sighting::{ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, pushed_sightings};
 pub use split::{EventMember, SplitEvent, join_event, member_of};
-pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, rules_for_value};
+pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, build_rules_for_value};
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::CsvColumns;
 pub use taxonomy::{Taxonomy, TaxonomyError};
@@ -219,7 +219,7 @@ impl ServedEvent {
         self.set_server_fields(context, version, markings);
         set_event_defaults(&mut self.fields, version);
         add_empty_lists(&mut self.fields);
-        element::add_label_tags(&mut self.fields, markings.container(), None);
+        element::add_labels_and_complete_tags(&mut self.fields, markings.container(), None);
     }
 
     /// Makes an event look as if a MISP server at this hub had stored it, by setting its ids, organisations, times
@@ -310,9 +310,9 @@ fn set_event_defaults(event: &mut Fields, version: ObjectVersion) {
 /// Adds label tags to the reports whose labels differ from the event's.
 fn label_reports(event: &mut Fields, markings: &EventLabels) {
     for report in members_mut(event, "EventReport") {
-        let Some(labels) = uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid)) else { continue };
+        let Some(labels) = uuid_of(report).and_then(|uuid| markings.find_labels_by_uuid(&uuid)) else { continue };
         if labels.tags != markings.container().tags {
-            element::add_label_tags(report, labels, Some(markings.container()));
+            element::add_labels_and_complete_tags(report, labels, Some(markings.container()));
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn set_nested_distributions(fields: &mut Fields, markings: &EventLabe
 
 /// Replaces the distribution of a report, note or cluster with the level that its marking allows.
 fn set_distribution_from_marking(element: &mut Fields, markings: &EventLabels) {
-    let labels = uuid_of(element).and_then(|uuid| markings.find_by_uuid(&uuid));
+    let labels = uuid_of(element).and_then(|uuid| markings.find_labels_by_uuid(&uuid));
 
     // Without a level MISP would apply its own default.
     let is_stricter =

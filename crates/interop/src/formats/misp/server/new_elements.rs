@@ -26,7 +26,7 @@ impl NewElementWriter {
     }
 
     /// Writes a field: a list of elements with each of them completed, anything else as it is.
-    pub(super) fn write_field(&mut self, key: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
+    pub(super) fn write_field_completing_elements(&mut self, key: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
         out.write_key(key);
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if is_element_list(key) => {
@@ -59,7 +59,7 @@ impl NewElementWriter {
 
         let is_replaced = |key: &str| (key == "uuid" && needs_uuid) || (key == "timestamp" && needs_timestamp);
         for (key, value) in fields.iter().filter(|(key, _)| !is_replaced(key)) {
-            self.write_field(key, value, out);
+            self.write_field_completing_elements(key, value, out);
         }
         out.write_closing_bracket('}');
     }

@@ -63,7 +63,7 @@ impl EventOutline {
 
     /// The UUIDs of its elements.
     pub fn uuids(&self) -> impl Iterator<Item = ObjectUuid> {
-        self.elements().map(|element| element.uuid)
+        self.decode_elements().map(|element| element.uuid)
     }
 
     fn push(&mut self, list: &str, flags: u8, element: &Fields) {
@@ -76,7 +76,7 @@ impl EventOutline {
         self.0.extend(timestamp_of(element).to_be_bytes());
     }
 
-    pub(super) fn elements(&self) -> impl Iterator<Item = OutlineElement> {
+    pub(super) fn decode_elements(&self) -> impl Iterator<Item = OutlineElement> {
         self.0.as_chunks::<ELEMENT_BYTES>().0.iter().filter_map(|[number, rest @ ..]| {
             Some(OutlineElement {
                 uuid: ObjectUuid(*rest.first_chunk()?),

@@ -49,12 +49,12 @@ impl PackedEvent {
     }
 
     pub(super) fn from_plan(view: &VerifiedView, plan: &PortionPlan) -> Result<Self, RebuildError> {
-        if plan.len() == 1 {
+        if plan.portion_count() == 1 {
             return MispFormat.rebuild(view).map(Self::from);
         }
 
         let mut packer = EventPacker::default();
-        for portion in 0..plan.len() {
+        for portion in 0..plan.portion_count() {
             let document = plan.build_document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
             packer.pack_document(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
         }
@@ -108,7 +108,7 @@ impl PackedEvent {
     /// Visits the JSON text of each compressed member of a list, in order.
     pub(super) fn for_each_compressed_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
         let Some(runs) = self.compressed_members(list) else { return };
-        (0..runs.len()).for_each(|number| runs.read_at(number, &mut *visit));
+        (0..runs.len()).for_each(|number| runs.with_decompressed_string(number, &mut *visit));
     }
 
     fn compressed_members(&self, list: &str) -> Option<&CompressedStrings> {
@@ -231,7 +231,7 @@ impl PackedServedEvent {
 
     /// Unpacks a member. Access in served order is fastest.
     pub(super) fn unpack_member(&self, list: &str, uuid: &ObjectUuid) -> Option<Fields> {
-        self.members.read_at(self.member_index(list, uuid)?, |text| serde_json::from_str(text).ok())
+        self.members.with_decompressed_string(self.member_index(list, uuid)?, |text| serde_json::from_str(text).ok())
     }
 
     fn member_index(&self, list: &str, uuid: &ObjectUuid) -> Option<usize> {
@@ -286,7 +286,7 @@ impl CompressedStrings {
     }
 
     /// Reads the string at `number`. Runs never leave this process, so a corrupt run panics instead of losing an element.
-    fn read_at<T>(&self, number: usize, read: impl FnOnce(&str) -> T) -> T {
+    fn with_decompressed_string<T>(&self, number: usize, read: impl FnOnce(&str) -> T) -> T {
         let (run, place) = self.places.get(number).cloned().expect("the text index is in range");
         let mut unpacked = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
         unpacked.take_if(|(known, _)| *known != run);

@@ -67,7 +67,7 @@ impl EventPortions {
 
     /// Whether the whole event is one portion.
     pub fn is_one(&self) -> bool {
-        self.plan.len() == 1
+        self.plan.portion_count() == 1
     }
 
     /// Builds the portions lazily. `attribute_count` is a running total, so the last portion has the event's count.
@@ -76,7 +76,7 @@ impl EventPortions {
     /// As [`crate::Format::rebuild`].
     pub fn iter(&self) -> impl Iterator<Item = Result<ServedEvent, RebuildError>> {
         let mut count = 0;
-        (0..self.plan.len()).map(move |number| {
+        (0..self.plan.portion_count()).map(move |number| {
             let mut event = self.build_portion(number)?;
             count += event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))).count();
             event.fields.insert(COUNT.to_owned(), count.to_string().into());
@@ -90,8 +90,8 @@ impl EventPortions {
     /// As [`Self::iter`].
     pub fn metadata(&self) -> Result<ServedEvent, RebuildError> {
         // A portion number beyond the last selects no elements, which leaves only the event's own fields.
-        let mut event = self.build_portion(self.plan.len())?;
-        match self.count_plain_attributes() {
+        let mut event = self.build_portion(self.plan.portion_count())?;
+        match self.try_count_attributes_from_units() {
             Some(count) => drop(event.fields.insert(COUNT.to_owned(), count.to_string().into())),
             None => event = self.iter().try_fold(event, |_, portion| portion)?,
         }
@@ -118,7 +118,7 @@ impl EventPortions {
     }
 
     /// The number of attributes, unless something is withheld, deleted or misplaced.
-    fn count_plain_attributes(&self) -> Option<usize> {
+    fn try_count_attributes_from_units(&self) -> Option<usize> {
         let is_deleted = |field: &Attribute| {
             matches!(field.path.last(), Some(PathStep::Key(key)) if key == "deleted") && field.value != "false"
         };

@@ -61,7 +61,7 @@ impl Revision {
     /// # Errors
     /// Fails if the document is not strict JSON.
     pub fn keep_analyst_data(&mut self, earlier: &[u8]) -> Result<(), ParseError> {
-        self.copy_analyst_data(earlier, &|_| true)
+        self.queue_analyst_data_additions(earlier, &|_| true)
     }
 
     /// Adds the analyst data that a client put into an event. Entries with an `id` were served earlier, and are skipped.
@@ -69,10 +69,10 @@ impl Revision {
     /// # Errors
     /// Fails if the document is not strict JSON.
     pub fn add_new_analyst_data(&mut self, change: &[u8]) -> Result<(), ParseError> {
-        self.copy_analyst_data(change, &|element| element.get("id").is_none())
+        self.queue_analyst_data_additions(change, &|element| element.get("id").is_none())
     }
 
-    fn copy_analyst_data(&mut self, document: &[u8], is_wanted: &dyn Fn(&Value<'_>) -> bool) -> Result<(), ParseError> {
+    fn queue_analyst_data_additions(&mut self, document: &[u8], is_wanted: &dyn Fn(&Value<'_>) -> bool) -> Result<(), ParseError> {
         if ElementKind::ANALYST_DATA.iter().any(|kind| contains_text(document, kind.key())) {
             let document = parse_large(document)?;
             for_each_element(strip_event_wrapper(&document), &mut |parent, (kind, uuid), element| {
@@ -93,18 +93,18 @@ impl Revision {
         let mut out = RawJsonWriter::default();
         out.write_opening_bracket('{');
         out.write_key(WRAPPER);
-        self.write_element(EVENT, strip_event_wrapper(&document), &mut out);
+        self.write_revised_element(EVENT, strip_event_wrapper(&document), &mut out);
         out.write_closing_bracket('}');
         Ok(out.finish())
     }
 
     /// Writes an element of the stored document and its children, with this revision's changes applied.
-    fn write_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
+    fn write_revised_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
         out.write_opening_bracket('{');
 
         // Copy the fields that stay, then write the updated ones.
         for (name, value) in element.fields().filter(|(name, _)| !self.is_updated(key, name)) {
-            self.copy_field(key, name, value, out);
+            self.write_revised_field(key, name, value, out);
         }
         if let Some(fields) = self.updated.get(&key) {
             for (name, value) in fields {
@@ -117,12 +117,12 @@ impl Revision {
     }
 
     /// Copies a field of the element `key`, descending into a list of child elements.
-    fn copy_field(&self, key: ElementKey, name: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
+    fn write_revised_field(&self, key: ElementKey, name: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
         let (own_kind, _) = key;
         out.write_key(name);
         match own_kind.child_kinds().iter().find(|kind| kind.key() == name) {
             Some(&kind) if value.is_array() || (value.raw == "null" && self.has_additions(key, kind)) => {
-                self.write_list(kind, Some(value), self.list_additions(key), out);
+                self.write_revised_list(kind, Some(value), self.list_additions(key), out);
             }
             _ => out.write_value(value.raw),
         }
@@ -134,7 +134,7 @@ impl Revision {
         for &kind in own_kind.child_kinds() {
             if self.has_additions(key, kind) && element.get(kind.key()).is_none() && !self.is_updated(key, kind.key()) {
                 out.write_key(kind.key());
-                self.write_list(kind, None, self.list_additions(key), out);
+                self.write_revised_list(kind, None, self.list_additions(key), out);
             }
         }
     }
@@ -154,7 +154,7 @@ impl Revision {
     /// Writes one JSON list of a MISP event, such as its notes, with this revision's edits applied: first the
     /// stored members of `list` that are not removed, then the `added` ones of this `kind` that the list lacks.
     /// Each entry of `added` is an element's key (its kind and UUID) with its JSON text.
-    fn write_list(
+    fn write_revised_list(
         &self,
         kind: ElementKind,
         list: Option<&Value<'_>>,
@@ -173,7 +173,7 @@ impl Revision {
                 Some(key) => {
                     // The stored element wins over an added one, because replacing it would drop its labels.
                     missing.remove(&key);
-                    self.write_element(key, &member, out);
+                    self.write_revised_element(key, &member, out);
                 }
 
                 // No edit can refer to a member without a key, so copy it unchanged.

@@ -34,7 +34,7 @@ impl ServedEvent {
     }
 
     /// The strictest combination of the markings of all elements in the event.
-    pub(crate) fn strictest_marking(&self) -> Marking {
+    pub(crate) fn merge_element_markings(&self) -> Marking {
         let nameless = self.markings.without_uuid.marking.clone();
         self.markings.distinct.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))
     }

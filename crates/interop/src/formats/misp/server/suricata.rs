@@ -35,7 +35,7 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     let event = uuid_of(event)?.hyphenated();
     let attribute = uuid.hyphenated();
     let details = format!("priority:{priority}; metadata:misp_event {event}, misp_attribute {attribute}; ");
-    Some(write_rules(signatures, &format!("MISP e{number}"), &value, &details, &uuid))
+    Some(format_rules(signatures, &format!("MISP e{number}"), &value, &details, &uuid))
 }
 
 /// The MISP types of single values that have rules.
@@ -59,13 +59,13 @@ pub(crate) fn can_build_rules(type_name: &str, value: &str) -> bool {
 }
 
 /// The rules for a plain value of a MISP type. They are the same whoever reports it.
-pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
+pub(crate) fn build_rules_for_value(type_name: &str, value: &str) -> Option<String> {
     let signatures = build_signatures(type_name, value)?;
     let id = derive_v8_uuid(&[type_name.as_bytes(), value.as_bytes()]);
-    Some(write_rules(signatures, "Cresset", value, "", &id))
+    Some(format_rules(signatures, "Cresset", value, "", &id))
 }
 
-fn write_rules(signatures: Vec<RuleSignature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
+fn format_rules(signatures: Vec<RuleSignature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
     let message_value = sanitise_for_message(value);
     let (group, first) = derive_rule_ids(id);
     let mut rules = String::new();
@@ -117,15 +117,15 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
 
         // Names. A domain includes its subdomains, and a host name does so only with a wildcard.
         "domain" | "hostname" if value.starts_with("*.") => {
-            build_name_signatures(value.get(2..)?, SubdomainMatch::AndBelow)
+            build_host_name_signatures(value.get(2..)?, SubdomainMatch::AndBelow)
         }
-        "domain" => build_name_signatures(value, SubdomainMatch::AndBelow),
-        "hostname" => build_name_signatures(value, SubdomainMatch::Alone),
+        "domain" => build_host_name_signatures(value, SubdomainMatch::AndBelow),
+        "hostname" => build_host_name_signatures(value, SubdomainMatch::Alone),
         "hostname|port" => {
             let (host, _) = value.split_once('|')?;
-            build_name_signatures(host, SubdomainMatch::Alone)
+            build_host_name_signatures(host, SubdomainMatch::Alone)
         }
-        "domain|ip" => build_resolution_signatures(value),
+        "domain|ip" => build_domain_and_ip_signatures(value),
 
         // Content of HTTP, TLS and SMTP.
         "url" => build_url_signatures(value),
@@ -141,9 +141,9 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
 }
 
 /// Detects both halves of a `domain|ip` value. An invalid address is left out.
-fn build_resolution_signatures(value: &str) -> Option<Vec<RuleSignature>> {
+fn build_domain_and_ip_signatures(value: &str) -> Option<Vec<RuleSignature>> {
     let (domain, address) = value.split_once('|')?;
-    let mut all = build_name_signatures(domain, SubdomainMatch::AndBelow)?;
+    let mut all = build_host_name_signatures(domain, SubdomainMatch::AndBelow)?;
     all.extend(build_outgoing_signature(address, "any"));
     Some(all)
 }
@@ -199,7 +199,7 @@ enum SubdomainMatch {
 }
 
 /// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
-fn build_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
+fn build_host_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
     let name = normalise_host_name(value)?;
     let match_options = |buffer: &str, case: CaseMatch| format_host_name_match(buffer, &name, names, case);
 
@@ -247,7 +247,7 @@ fn build_url_signatures(value: &str) -> Option<Vec<RuleSignature>> {
     // Without a path, the URL stands for its whole host.
     if matches!(path, "" | "/") {
         return match domain {
-            Some(domain) => build_name_signatures(&domain, SubdomainMatch::Alone),
+            Some(domain) => build_host_name_signatures(&domain, SubdomainMatch::Alone),
             None => Some(vec![build_outgoing_signature(bare_host, "any")?]),
         };
     }

@@ -127,7 +127,7 @@ impl WarningList {
     }
 
     /// The first of `lists` that contains `text`, a value in canonical form.
-    pub(crate) fn first_with_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
+    pub(crate) fn find_list_matching_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
         let value = ValueForms::from_canonical_text(text);
         lists.iter().map(Arc::as_ref).find(|list| list.entries.find_matching_entry(&value).is_some())
     }

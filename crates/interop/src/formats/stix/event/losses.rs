@@ -36,7 +36,7 @@ impl StixObjectWriter<'_> {
             return;
         }
 
-        let marking = self.add_marking_definitions(&self.event.strictest_marking());
+        let marking = self.add_marking_definitions(&self.event.merge_element_markings());
         let lost: Vec<&str> = self.losses.iter().map(String::as_str).collect();
         let changed = self.objects.last().and_then(|report| report.get("modified")).cloned().unwrap_or_default();
 

@@ -106,12 +106,12 @@ impl EventConverter {
 
 /// Converts MISP objects with their attributes, one result per object.
 pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
-    StixObjectWriter::new(event).convert(objects, StixObjectWriter::write_grouping)
+    StixObjectWriter::new(event).convert_each_element(objects, StixObjectWriter::write_grouping)
 }
 
 /// Converts attributes, one result per attribute.
 pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
-    StixObjectWriter::new(event).convert(attributes, StixObjectWriter::write_attribute)
+    StixObjectWriter::new(event).convert_each_element(attributes, StixObjectWriter::write_attribute)
 }
 
 struct StixObjectWriter<'e> {
@@ -146,7 +146,7 @@ impl<'e> StixObjectWriter<'e> {
         writer
     }
 
-    fn convert<'f>(
+    fn convert_each_element<'f>(
         mut self,
         elements: impl Iterator<Item = &'f Fields>,
         write: impl Fn(&mut Self, &Fields),

@@ -83,7 +83,7 @@ impl<'g> MarkingContext<'g> {
     /// Records the least strict marking that a trusted document gives an id. Call for all of them before adding objects.
     pub fn observe(&mut self, graph: &Graph, link: Link) {
         if self.scope.is_relevant_link(link) {
-            self.scope.record_copies_and_listing_reports(graph, link);
+            self.scope.record_least_restrictive_marking(graph, link);
         }
     }
 
@@ -91,14 +91,14 @@ impl<'g> MarkingContext<'g> {
     pub fn add_from(&mut self, graph: &Graph, node: &Node, units: &Units, standing: StoredObjectTrust) {
         match self.scope.find_ignored_parts(graph, node, units) {
             Some(ignored) => self.add_stored_object(node, units, standing, ignored),
-            None if standing == StoredObjectTrust::Trusted => self.add_corrections(node),
+            None if standing == StoredObjectTrust::Trusted => self.record_corrected_indicators(node),
             None => {}
         }
     }
 
     /// Like [`Self::add_outline`], but skips a marking that applies only to the copy in `graph`.
     pub fn add_outline_from(&mut self, graph: &Graph, node: &Node, units: &Units) {
-        if !self.scope.ignores_copy(graph, node, units) {
+        if !self.scope.should_ignore_stored_copy(graph, node, units) {
             self.add_outline(node);
         }
     }
@@ -108,8 +108,8 @@ impl<'g> MarkingContext<'g> {
         self.add_stored_object(node, units, standing, IgnoredParts::default());
     }
 
-    fn add_corrections(&mut self, node: &Node) {
-        let corrected = self.own.versions(&node.uuid).filter(|version| node.corrects(version));
+    fn record_corrected_indicators(&mut self, node: &Node) {
+        let corrected = self.own.versions(&node.uuid).filter(|version| node.is_correction_of(version));
         self.corrected.extend(corrected.map(|version| version.digest));
     }
 
@@ -164,7 +164,7 @@ impl<'g> MarkingContext<'g> {
     /// Updates which of the document's indicators count as corrected. A foreign object corrects none.
     fn update_corrections(&mut self, node: &Node, trust: StoredObjectTrust) {
         match trust {
-            StoredObjectTrust::Trusted => self.add_corrections(node),
+            StoredObjectTrust::Trusted => self.record_corrected_indicators(node),
             StoredObjectTrust::Foreign => {}
             StoredObjectTrust::Previous => {
                 // If a document has identical copies, only the last has value units.

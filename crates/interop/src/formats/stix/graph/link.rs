@@ -233,7 +233,7 @@ impl Node {
             let has_stricter_part = self.strictest != self.marking && self.digest != other.digest;
             return is_stricter_or_finalises_target(&self.marking, &other.marking)
                 || has_stricter_part
-                || (self.corrects(other) && other.has_values);
+                || (self.is_correction_of(other) && other.has_values);
         }
 
         // An object that refers to this one, or that this one reveals as a victim.

@@ -117,7 +117,7 @@ impl Node {
             self.id = id.into_owned();
             self.uuid = uuid;
             self.marking = unit.marking.clone();
-            self.read_properties(unit);
+            self.populate_from_main_unit(unit);
         }
         if unit.type_name != REFERENCE && original_fields(unit).next().is_some() {
             self.strictest = self.strictest.merge(&unit.marking);
@@ -131,7 +131,7 @@ impl Node {
         }
     }
 
-    fn read_properties(&mut self, unit: &Unit) {
+    fn populate_from_main_unit(&mut self, unit: &Unit) {
         let time = |key| read_property_text(unit, key)?.parse::<Timestamp>().ok();
         self.modified = time("modified");
         self.is_category = match self.type_name() {
@@ -254,7 +254,7 @@ impl Node {
         !self.marking.tlp_is_default
     }
 
-    pub(super) fn is_report(&self) -> bool {
+    pub(super) fn is_report_like_container(&self) -> bool {
         !self.governed_ids.is_empty()
             && !self.is_shared()
             && !matches!(self.type_name(), "observed-data" | "relationship")
@@ -280,7 +280,7 @@ impl Node {
     }
 
     /// Whether this is a later version that revokes `earlier`, changes its pattern or shortens its validity.
-    pub(super) fn corrects(&self, earlier: &Self) -> bool {
+    pub(super) fn is_correction_of(&self, earlier: &Self) -> bool {
         let differs = |(new, old): (DetectionFields, DetectionFields)| {
             !old.is_revoked && (new.is_revoked || new.pattern != old.pattern || new.valid_until < old.valid_until)
         };

@@ -74,7 +74,7 @@ pub fn restated(
     version: ObjectVersion,
     cause: &ObjectUuid,
 ) -> Result<Vec<u8>, RebuildError> {
-    build_next_version(view, graph, version, vec![(RESTATED.to_owned(), quote_json_string(&cause.hyphenated()))])
+    rebuild_document_with_version(view, graph, version, vec![(RESTATED.to_owned(), quote_json_string(&cause.hyphenated()))])
 }
 
 /// Like [`restated`], but the result is marked as a new document, without the stored version's restrictions.
@@ -82,7 +82,7 @@ pub fn restated(
 /// # Errors
 /// As [`Format::rebuild`].
 pub fn reassessed(view: &VerifiedView, graph: &Graph, version: ObjectVersion) -> Result<Vec<u8>, RebuildError> {
-    build_next_version(view, graph, version, vec![(REASSESSED.to_owned(), "true".to_owned())])
+    rebuild_document_with_version(view, graph, version, vec![(REASSESSED.to_owned(), "true".to_owned())])
 }
 
 /// Whether [`reassessed`] made a document.
@@ -90,7 +90,7 @@ pub fn is_reassessed(document: &[u8]) -> bool {
     parse_header(document).is_some_and(|header| header.get(REASSESSED).is_some())
 }
 
-fn build_next_version(
+fn rebuild_document_with_version(
     view: &VerifiedView,
     graph: &Graph,
     version: ObjectVersion,
@@ -150,7 +150,7 @@ pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> 
     stated.or_else(|| {
         let value = json::parse_large(document).ok()?;
         let document = StixDocument::from_json(&value).ok()?;
-        Some((document.read_or_derive_uuid(NO_SECRET), ObjectVersion(document.version()?)))
+        Some((document.read_or_derive_uuid(NO_SECRET), ObjectVersion(document.read_or_derive_version()?)))
     })
 }
 

@@ -19,7 +19,7 @@ impl ReferenceRoles {
         let mut roles = Self::default();
         for node in graph.nodes() {
             roles.creators.extend(node.creator);
-            if !node.is_report() && node.type_name() != "relationship" {
+            if !node.is_report_like_container() && node.type_name() != "relationship" {
                 roles.discussed.extend(node.references.keys());
             }
             if node.type_name() == "language-content" {
@@ -39,7 +39,7 @@ impl ReferenceRoles {
 
     /// Walks from the reports to their members, and on to whatever those contain.
     fn add_reported_ids(&mut self, graph: &Graph) {
-        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report()));
+        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report_like_container()));
         while let Some(container) = containers.pop() {
             for id in container.governed_ids.iter().filter(|id| container.victim != Some(**id)) {
                 if self.reported.insert(*id) {
@@ -119,7 +119,7 @@ impl<'g> InheritanceScope<'g> {
         Self { own, widest: HashMap::new(), is_reassessing: false }
     }
 
-    /// Whether stored documents found under this index key are relevant to [`Self::record_copies_and_listing_reports`].
+    /// Whether stored documents found under this index key are relevant to [`Self::record_least_restrictive_marking`].
     pub(super) fn is_relevant_link(&self, link: Link) -> bool {
         let roles = self.own.roles();
         match (link.relation, self.own.versions(&link.id).next()) {
@@ -132,10 +132,10 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// Records copies of an object that the document only refers to, and reports that list one of its reusable objects.
-    pub(super) fn record_copies_and_listing_reports(&mut self, graph: &Graph, link: Link) {
+    pub(super) fn record_least_restrictive_marking(&mut self, graph: &Graph, link: Link) {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
-            own.is_none_or(|own| node.is_report() && (own.is_background_knowledge() || node.creator == Some(link.id)))
+            own.is_none_or(|own| node.is_report_like_container() && (own.is_background_knowledge() || node.creator == Some(link.id)))
                 && !is_provisional(&node.marking)
                 && node.marking.groups.is_none()
         };
@@ -149,7 +149,7 @@ impl<'g> InheritanceScope<'g> {
 
     /// The parts of a stored object to ignore; `None` to ignore the whole object.
     pub(super) fn find_ignored_parts(&self, graph: &Graph, node: &Node, units: &Units) -> Option<IgnoredParts> {
-        if self.ignores_copy(graph, node, units) {
+        if self.should_ignore_stored_copy(graph, node, units) {
             return None;
         }
 
@@ -159,7 +159,7 @@ impl<'g> InheritanceScope<'g> {
         }
 
         let references =
-            BTreeSet::from_iter(node.references.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
+            BTreeSet::from_iter(node.references.keys().copied().filter(|id| self.should_ignore_reference(graph, node, id)));
         let is_needed = references.is_empty() || self.is_related_apart_from(node, &references);
         is_needed.then_some(IgnoredParts { marking: false, references })
     }
@@ -181,12 +181,12 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// Whether to ignore a stored copy: it only inherited its marking, and this or another document marks the object itself.
-    pub(super) fn ignores_copy(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
+    pub(super) fn should_ignore_stored_copy(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
         let id = &node.uuid;
         let has_other_source = if self.own.versions.contains_key(id) {
-            self.marks_own_copy(node)
+            self.is_own_copy_marked_independently(node)
         } else if self.own.referrers.contains_key(id) {
-            self.can_refer_without_copy(graph, node)
+            self.can_reference_without_inheriting(graph, node)
         } else {
             false
         };
@@ -195,7 +195,7 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// Whether the document has a marking of its own for its copy of the stored object `node`.
-    fn marks_own_copy(&self, node: &Node) -> bool {
+    fn is_own_copy_marked_independently(&self, node: &Node) -> bool {
         if self.own.roles().independent.contains(&node.uuid) {
             return true;
         }
@@ -206,7 +206,7 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// Whether the document's references to the stored object `node` need not take on the marking of that copy.
-    fn can_refer_without_copy(&self, graph: &Graph, node: &Node) -> bool {
+    fn can_reference_without_inheriting(&self, graph: &Graph, node: &Node) -> bool {
         let roles = self.own.roles();
         let id = &node.uuid;
 
@@ -222,7 +222,7 @@ impl<'g> InheritanceScope<'g> {
             || (roles.creators.contains(id) && graph.roles().creators.contains(id))
     }
 
-    fn ignores_reference(&self, graph: &Graph, node: &Node, id: &ObjectUuid) -> bool {
+    fn should_ignore_reference(&self, graph: &Graph, node: &Node, id: &ObjectUuid) -> bool {
         let has_copy = graph.versions.contains_key(id);
         let Some(own) = self.own.versions(id).next() else {
             return has_copy && node.victim != Some(*id) && self.is_released_more_widely(id, node);

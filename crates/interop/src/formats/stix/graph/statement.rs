@@ -9,11 +9,11 @@ use cresset_protocol::object::units::{UnitRef, Units};
 
 use super::node::{ExplicitMarking, rebuild_object_json};
 use super::{Graph, Node};
-use crate::formats::format::{ParsedObject, Warning, new_object};
+use crate::formats::format::{ParsedObject, Warning, new_intelligence_object};
 use crate::formats::signs;
 use crate::formats::stix::document::{ObjectEditor, read_string_list};
 use crate::formats::stix::marking_definitions::MarkingDefinitions;
-use crate::formats::stix::object_analysis::stated_role;
+use crate::formats::stix::object_analysis::read_role_from_labels;
 use crate::formats::stix::object_markings::ObjectMarkings;
 use crate::formats::stix::validate::split_id;
 use crate::formats::stix::{STIX_MEDIA_TYPE, StixFormat};
@@ -60,7 +60,7 @@ impl Graph {
         let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
             definitions.add_if_marking_definition(&object, &mut Vec::new());
-            return Some(ExplicitMarking::from_handling(definitions.resolve(&node.id, &mut Vec::new())));
+            return Some(ExplicitMarking::from_handling(definitions.resolve_and_track_unreadable(&node.id, &mut Vec::new())));
         }
 
         // Leave out the label that was added on publishing, and mere terms of use. Then read what remains.
@@ -74,7 +74,7 @@ impl Graph {
         let has_restricted_part =
             part_markings.any(|part| !matches!(part, ExplicitMarking::Nothing | ExplicitMarking::Tlp(Tlp::Clear)));
         if has_restricted_part
-            || stated_role(&producer_object) > Some(IdentifierRole::Attacker)
+            || read_role_from_labels(&producer_object) > Some(IdentifierRole::Attacker)
             || has_restriction_in_text(units.first()?.into_owned(), own_units, tlp)?
         {
             return Some(ExplicitMarking::Other);
@@ -109,7 +109,7 @@ fn has_restriction_in_text(container: Unit, units: Vec<Unit>, tlp: Tlp) -> Optio
     let marking = Marking::new(tlp);
     let units = std::iter::once(Unit { attributes: Vec::new(), ..container }).chain(units);
     let units = units.map(|unit| Unit { marking: marking.clone(), ..unit }).collect();
-    let object = new_object(STIX_MEDIA_TYPE, ObjectUuid([0; 16]), ObjectVersion(0), marking, units, &[]);
+    let object = new_intelligence_object(STIX_MEDIA_TYPE, ObjectUuid([0; 16]), ObjectVersion(0), marking, units, &[]);
     let mut parsed = ParsedObject { object, warnings: Vec::new() };
     signs::restrict(&StixFormat, &mut parsed, &BTreeMap::new()).ok()?;
     Some(parsed.warnings.iter().any(|warning| matches!(warning, Warning::Sign { .. })))

@@ -69,7 +69,7 @@ impl<'a> AccountImporter<'a> {
         compute_key_expiry(self.now, self.options.days)?;
         let table = self.table;
         let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.apply_row(edit, row).err()).collect();
-        faults.extend(self.set_assets(edit));
+        faults.extend(self.set_assets_and_collect_errors(edit));
         fail_on_row_errors(faults)?;
         Ok(self.build_report(edit.index()))
     }
@@ -176,7 +176,7 @@ impl<'a> AccountImporter<'a> {
             (Some(cell), None) | (None, Some(cell)) => (cell, cell),
             (None, None) => return Err(RowError::new(row.line, "the row has neither an organisation nor a name")),
         };
-        let uuid = self.resolve_organisation_uuid(row, organisation)?;
+        let uuid = self.find_or_generate_organisation_uuid(row, organisation)?;
 
         if let Some(account) = self.find_account_by_name(index, uuid, name)? {
             return Ok(account);
@@ -207,7 +207,7 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Returns the UUID that the row states, or else that of the organisation with this name, or else a new one.
-    fn resolve_organisation_uuid(&self, row: &Row, name: AccountImportCell<'_>) -> Result<ObjectUuid, RowError> {
+    fn find_or_generate_organisation_uuid(&self, row: &Row, name: AccountImportCell<'_>) -> Result<ObjectUuid, RowError> {
         if let Some(cell) = self.table.find_filled_cell(row, CsvColumn::OrganisationUuid) {
             return parse_organisation_uuid(cell.text).map_err(|error| cell.row_error(error));
         }
@@ -283,7 +283,7 @@ impl<'a> AccountImporter<'a> {
 
     /// Sets each organisation's assets. Conflicting lists are an error, because they may belong to two organisations with the same
     /// name.
-    fn set_assets(&self, edit: &mut AccountTransaction) -> Vec<RowError> {
+    fn set_assets_and_collect_errors(&self, edit: &mut AccountTransaction) -> Vec<RowError> {
         let mut with_assets = Vec::from_iter(self.listed.values().filter(|listed| !listed.assets.is_empty()));
         with_assets.sort_unstable_by_key(|listed| (listed.organisation, listed.line));
 
@@ -418,7 +418,7 @@ impl AccountAdmin {
         file: Vec<u8>,
         options: &ImportOptions,
     ) -> Result<ImportReport, AccountError> {
-        let table = AccountImportTable::read(file, &options.ignore_columns)?;
+        let table = AccountImportTable::parse(file, &options.ignore_columns)?;
         let apply =
             |edit: &mut AccountTransaction| AccountImporter::new(self, &table, options, edit).apply_all_rows(edit);
         if options.dry_run {

@@ -46,7 +46,7 @@ impl AccountImportCell<'_> {
 
 impl AccountImportTable {
     /// Parses a table of accounts, leaving out the comma-separated columns in `ignored`.
-    pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
+    pub(super) fn parse(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
         let table = read_rows(file, IMPORT_BYTES_MAX, |heading| CsvColumn::from_heading(heading).is_some())
             .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
         let no_header = || {

@@ -123,7 +123,7 @@ async fn a_scan_opens_nothing_and_decides_once_for_equal_objects_and_red_is_logg
     let before = settled_counters(catalog).await;
     let mut rows = 0;
     let rest =
-        cleared.for_related_objects().scan_extracts::<Values>(UnixSeconds(0), |_, found| rows += found.len()).unwrap();
+        cleared.without_red_or_authorship().scan_extracts::<Values>(UnixSeconds(0), |_, found| rows += found.len()).unwrap();
     assert_eq!((rows, rest.len(), catalog.counters().summaries_read - before.summaries_read), (8, 0, 1));
 
     let rest = cleared.scan_extracts::<Values>(UnixSeconds(0), |_, _| panic!("the read is not logged")).unwrap();
@@ -157,7 +157,7 @@ async fn a_later_version_stores_its_change_and_outlives_the_erasure_of_its_base(
 
     publish(&hub, 1, 1..3).await;
     assert!(store.catalog.existing_extracts(&ids).unwrap().is_empty());
-    assert_eq!((compare(&reader), hub.hub.services.catalog.extract_lag().unwrap()), (2, 0));
+    assert_eq!((compare(&reader), hub.hub.services.catalog.count_changes_awaiting_extracts().unwrap()), (2, 0));
 }
 
 /// An extract that describes whole objects, like MISP's index.
@@ -197,7 +197,7 @@ async fn a_red_title_of_a_green_bundle_is_logged_for_those_who_see_it() {
     let cleared = readers(&hub, &request).remove(0);
     let handle = cleared.scan_candidates(&Query::default()).next().unwrap().unwrap();
     let logged = || hub.context.access.read_access_log(0, 10).unwrap().len();
-    assert!(cleared.for_related_objects().read_extract::<Heading>(&handle).unwrap().is_some());
+    assert!(cleared.without_red_or_authorship().read_extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 0);
     assert!(cleared.read_extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 1);
@@ -221,7 +221,7 @@ async fn a_tag_of_a_red_attribute_is_logged_but_its_label_alone_is_not() {
         let request = Arc::new(());
         let cleared = readers(&hub, &request).remove(0);
         let handle = cleared.scan_candidates(&Query::default()).next().unwrap().unwrap();
-        assert!(cleared.for_related_objects().read_extract::<Heading>(&handle).unwrap().is_some());
+        assert!(cleared.without_red_or_authorship().read_extract::<Heading>(&handle).unwrap().is_some());
         assert!(cleared.read_extract::<Heading>(&handle).unwrap().is_some());
         assert_eq!(hub.context.access.read_access_log(0, 10).unwrap().len(), reads);
     }

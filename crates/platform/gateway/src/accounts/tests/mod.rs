@@ -82,7 +82,7 @@ async fn registered_domains_are_guarded_and_networks_are_not() {
     let hub = TestGateway::start().await;
     hub.account_of("Grid", AccountKind::Constituent, &[]);
     let is_guarded =
-        |value: &str| hub.context.publisher.benign().current_guard().check(&Observable::read(value)).is_some();
+        |value: &str| hub.context.publisher.benign().get_or_rebuild_guard().check(&Observable::read(value)).is_some();
     assert!(!is_guarded("www.grid.example"));
     hub.set_assets("Grid", &["grid.example", "198.51.100.0/24"]);
     assert_eq!((is_guarded("www.grid.example"), is_guarded("198.51.100.7")), (true, false));

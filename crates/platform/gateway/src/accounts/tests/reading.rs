@@ -152,7 +152,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     let cleared = account(&hub, "CERT").principal();
     let unasked = hub.context.access.reader(cleared, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     for variant in
-        [unasked.with_current_policy(), unasked.with_red().for_related_objects().with_current_policy(), unasked]
+        [unasked.with_current_policy(), unasked.with_red().without_red_or_authorship().with_current_policy(), unasked]
     {
         assert_eq!(addresses(&variant), [ATTACKER, GRID]);
     }
@@ -161,7 +161,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     for variant in [
         assistant.with_current_policy(),
         assistant.unredacted_if_author(true),
-        assistant.without_pap(),
+        assistant.ignoring_pap(),
         assistant.for_forwarding(),
     ] {
         assert_eq!(addresses(&variant), [ATTACKER]);

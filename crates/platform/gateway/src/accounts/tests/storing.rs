@@ -25,7 +25,7 @@ fn a_hub_without_assets_keeps_the_plain_array_of_earlier_releases() {
     std::fs::write(directory.path().join("accounts.cbor"), codec::encode(&stored)).unwrap();
     let accounts = Accounts::open(directory.path()).unwrap();
     assert_eq!(all(&accounts), stored);
-    stored[0] = accounts.change(&stored[0].id, |account| account.disabled = Some(UnixSeconds(5))).unwrap();
+    stored[0] = accounts.update_account(&stored[0].id, |account| account.disabled = Some(UnixSeconds(5))).unwrap();
     assert_eq!(read(directory.path(), "accounts.cbor"), codec::encode(&stored));
 }
 
@@ -40,7 +40,7 @@ async fn a_large_hub_writes_only_its_changes_until_something_must_be_erased() {
     let follower = Accounts::open(directory).unwrap();
 
     let town = account(&hub, "Town 7");
-    accounts.change(&town.id, |account| account.need_to_know = true).unwrap();
+    accounts.update_account(&town.id, |account| account.need_to_know = true).unwrap();
     hub.set_assets("Town 7", &["seventh.example"]);
     assert!(read(directory, "accounts.cbor") == imported);
     follower.reload().unwrap();

@@ -355,7 +355,7 @@ mod slow {
             "withdrawal/stricter-feed",
         ] {
             let follower = Follower::with_key(catalog.clone(), key);
-            hubs.until(|_| follower.position().unwrap() >= Some(head)).await;
+            hubs.until(|_| follower.load_position().unwrap() >= Some(head)).await;
         }
         settled_counters(&catalog).await
     }

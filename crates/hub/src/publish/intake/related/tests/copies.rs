@@ -37,7 +37,7 @@ impl Hubs {
             uuids.push(uuid_of(&answer));
         }
         for (uuid, (objects, _, tlp)) in uuids.iter().zip(bundles) {
-            assert_eq!(self.origin.services.catalog.versions(uuid).unwrap().len(), 1, "{objects:#?}");
+            assert_eq!(self.origin.services.catalog.load_version_history(uuid).unwrap().len(), 1, "{objects:#?}");
             assert_eq!(self.labels(uuid), [*tlp], "{objects:#?}");
         }
     }
@@ -164,7 +164,7 @@ async fn many_restricted_copies_do_not_hide_the_one_that_states_the_restriction(
         hubs.publish(&[later(&copy, RED)], None).await;
         let uuid = uuid_of(&hubs.publish(&vendor_bundle(1, GREEN, &copy), None).await);
         assert!(hubs.has_text("host1.", false) && !hubs.has_text("Spearphishing", false));
-        assert_eq!(hubs.origin.services.catalog.versions(&uuid).unwrap().len(), 1);
+        assert_eq!(hubs.origin.services.catalog.load_version_history(&uuid).unwrap().len(), 1);
     }
 }
 

@@ -198,7 +198,7 @@ impl Hubs {
     fn has_text(&self, text: &str, ever: bool) -> bool {
         let catalog = &self.peer.catalog;
         let versions =
-            |record: ObjectRecord| if ever { catalog.versions(&record.object.uuid).unwrap() } else { vec![record] };
+            |record: ObjectRecord| if ever { catalog.load_version_history(&record.object.uuid).unwrap() } else { vec![record] };
         self.documents().into_iter().flat_map(versions).any(|record| {
             let view = catalog.open(&record.object).unwrap().unwrap();
             view.units().iter().any(|unit| unit.attributes.iter().any(|field| field.value.contains(text)))

@@ -172,7 +172,7 @@ impl NewAnnotation {
 
     /// Whether this is a later version of `known`.
     pub fn is_newer_than(&self, known: &Annotation) -> bool {
-        super::sortable_modified_time(self.kind, &self.fields) > known.modified()
+        super::format_sortable_modified_time(self.kind, &self.fields) > known.modified()
     }
 }
 

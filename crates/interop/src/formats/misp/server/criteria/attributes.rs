@@ -114,7 +114,7 @@ impl AttributeCriteria {
     }
 
     /// Whether any filter can be satisfied only by an attribute.
-    pub(super) fn needs_attribute(&self) -> bool {
+    pub(super) fn requires_matching_attribute(&self) -> bool {
         let [first, second] = &self.parts;
         let of_attribute = [&self.value, first, second, &self.type_name, &self.category, &self.relation, &self.comment];
         let of_object = [&self.object_name, &self.template, &self.template_version];
@@ -132,7 +132,7 @@ impl AttributeCriteria {
         })
     }
 
-    pub(super) fn is_plain(&self) -> bool {
+    pub(super) fn has_only_basic_filters(&self) -> bool {
         let [first, second] = &self.parts;
         let of_attribute = [&self.value, first, second, &self.category, &self.relation, &self.comment];
         let of_object = [&self.object_name, &self.template, &self.template_version];
@@ -151,7 +151,7 @@ impl AttributeCriteria {
         };
         let object_uuid = object.map(|object| text_field(object, "uuid")).unwrap_or_default();
 
-        self.keeps_attribute(attribute)
+        self.passes_flags_and_blocked_tags(attribute)
             && self.matches_type_and_category(attribute)
             && passes_filter(&self.uuid, [text_field(attribute, "uuid"), object_uuid, event_uuid])
             && passes_filter(&self.relation, [text_field(attribute, "object_relation")])
@@ -191,7 +191,7 @@ impl AttributeCriteria {
         filter.matches_values(texts.chain(tag_names(event)).chain(tag_names(attribute)))
     }
 
-    pub(super) fn keeps_attribute(&self, attribute: &Fields) -> bool {
+    pub(super) fn passes_flags_and_blocked_tags(&self, attribute: &Fields) -> bool {
         self.deleted.accepts(is_true(attribute.get("deleted")))
             && self.to_ids.is_none_or(|flag| flag.accepts(is_true(attribute.get("to_ids"))))
             && self.blocked_tags.as_ref().is_none_or(|terms| !terms.matches_tags(tag_names(attribute)))

@@ -71,7 +71,7 @@ impl ResultOrder {
             text = format!("{text} {}", query.get("direction").and_then(Value::as_str).unwrap_or(implied));
         }
 
-        let fields: Option<Vec<SortField>> = text.split(',').map(|field| SortField::read(field, scope)).collect();
+        let fields: Option<Vec<SortField>> = text.split(',').map(|field| SortField::parse(field, scope)).collect();
         match fields {
             Some(fields) if fields.len() <= FIELDS_MAX => Ok(Some(Self(fields))),
             _ => Err(invalid()),
@@ -114,7 +114,7 @@ impl SortField {
         if self.is_descending { DirectedValue::Descending(Reverse(scalar)) } else { DirectedValue::Ascending(scalar) }
     }
 
-    fn read(text: &str, scope: RestSearchScope) -> Option<Self> {
+    fn parse(text: &str, scope: RestSearchScope) -> Option<Self> {
         let (name, direction) = text.trim().split_once(' ').unwrap_or((text.trim(), "asc"));
         let is_descending = match direction.trim().to_ascii_lowercase().as_str() {
             "asc" => false,

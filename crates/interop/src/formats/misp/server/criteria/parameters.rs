@@ -131,7 +131,7 @@ pub(super) fn refuse_unknown_parameters(query: &Fields, is_known: impl Fn(&str) 
 }
 
 /// The parameters of `events/index` under the names that `restSearch` has for them.
-pub(super) fn rename_index_parameters(query: &Fields) -> Fields {
+pub(super) fn convert_index_to_search_parameters(query: &Fields) -> Fields {
     /// These may list their terms as `a|b`.
     const LISTS: [&str; 7] = ["eventid", "org", "tag", "tags", "threatlevel", "analysis", "distribution"];
     let mut renamed = Fields::new();

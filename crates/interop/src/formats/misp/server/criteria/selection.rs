@@ -86,11 +86,11 @@ impl SearchCriteria {
         let [first, second] = &attribute.parts;
 
         let required = [
-            map_required_terms(&[&event.id, &event.uuid], features_for_event_name),
-            map_required_terms(&[&attribute.uuid], features_for_element_uuid),
-            map_required_terms(&[&attribute.value, first, second], features_for_value),
-            map_required_terms(&[&event.tags, &event.all_tags, &attribute.tags], features_for_tag),
-            map_required_terms(&[&attribute.type_name, &attribute.object_name], features_for_type),
+            collect_required_feature_sets(&[&event.id, &event.uuid], features_for_event_name),
+            collect_required_feature_sets(&[&attribute.uuid], features_for_element_uuid),
+            collect_required_feature_sets(&[&attribute.value, first, second], features_for_value),
+            collect_required_feature_sets(&[&event.tags, &event.all_tags, &attribute.tags], features_for_tag),
+            collect_required_feature_sets(&[&attribute.type_name, &attribute.object_name], features_for_type),
         ];
 
         // All three filters must hold, so the latest start applies.
@@ -145,7 +145,7 @@ impl SearchCriteria {
 /// Maps each list of alternatives that the `filters` require to a set of features.
 ///
 /// A list is skipped if the index cannot look up one of its terms, because an event could match by that term alone.
-fn map_required_terms(
+fn collect_required_feature_sets(
     filters: &[&Option<FilterTerms>],
     to_features: fn(&str) -> Option<Vec<IndexFeature>>,
 ) -> Vec<BTreeSet<IndexFeature>> {

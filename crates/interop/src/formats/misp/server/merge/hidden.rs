@@ -28,13 +28,13 @@ impl EventMerger {
         }
 
         for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !survives_update(key)) {
-            self.new_elements.write_field(key, value, &mut self.out);
+            self.new_elements.write_field_completing_elements(key, value, &mut self.out);
         }
 
         for (key, value) in old.fields().filter(|(key, _)| survives_update(key)) {
             self.out.write_key(key);
             match new.get(key) {
-                Some(sent) if key == DISTRIBUTION => self.out.write_value(stricter_distribution(value, sent)),
+                Some(sent) if key == DISTRIBUTION => self.out.write_value(choose_stricter_distribution(value, sent)),
                 Some(sent) if TAG_KEYS.contains(&key) => self.write_tag_union(value, sent),
                 Some(sent) if is_element_list(key) => self.merge_hidden_members(value, sent),
                 _ => self.out.write_value(value.raw),
@@ -101,7 +101,7 @@ fn survives_update(key: &str) -> bool {
 }
 
 /// The stricter of two distributions, or "own organisation only" if they cannot be compared.
-fn stricter_distribution<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
+fn choose_stricter_distribution<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
     let level = |value: &Value<'_>| value.text_or_number()?.parse::<u8>().ok();
     match (level(old), level(sent)) {
         (known, new) if known == new => old.raw,
