@@ -78,7 +78,7 @@ test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, tor
 	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries oracle scenarios
 
 .PHONY: test-model
-test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (up to two hours); SEED=N varies them
+test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (hours); SEED=N varies them
 	$(CRESSET_BIN)/cresset-testnet model --triples 100 --random 20000 --seed $(or $(SEED),1)
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)

@@ -93,7 +93,8 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     hubs.network.wait_until_connected()
 }
 
-fn advance_clock_to_slot_end(hubs: &Hubs<'_>) -> Result<()> {
+/// Ends the current time slot, and waits until the hubs have logged it.
+pub(super) fn advance_clock_to_slot_end(hubs: &Hubs<'_>) -> Result<()> {
     let slot = SLOT_S.cast_signed();
     hubs.clock.advance_wall_clock(slot - hubs.clock.shifted.now()? % slot)?;
     hubs.clock.wait_until_idle(SLOT_END)
@@ -119,11 +120,7 @@ fn reinstate_member(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let suspension = directory.join("suspension");
     let reinstatement = directory.join("reinstatement");
     hubs.officers.reinstate(0, &suspension, &reinstatement)?;
-    import_roster_at_running_hubs(hubs, &reinstatement)?;
-
-    // A later suspension uses the same names.
-    std::fs::remove_file(suspension)?;
-    Ok(std::fs::remove_file(reinstatement)?)
+    import_roster_at_running_hubs(hubs, &reinstatement)
 }
 
 fn import_roster_at_running_hubs(hubs: &Hubs<'_>, file: &Path) -> Result<()> {

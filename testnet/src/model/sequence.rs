@@ -221,6 +221,9 @@ impl Run<'_> {
         self.check_outputs_and_record_faults(Output::value_variants())?;
         self.record_faults_and_untrack_objects(compare::find_receipt_faults(&self.hubs, &self.model, &self.uuids)?);
 
+        // A slot that ended between two exports would make the first bundle incomplete.
+        disturb::advance_clock_to_slot_end(&self.hubs)?;
+
         // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
         let loses_records = steps.contains(&Step::Begin(Disturbance::RestoreOriginEarly));
         compare::export_and_audit_bundles(&self.hubs, if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;

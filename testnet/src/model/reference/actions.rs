@@ -74,6 +74,7 @@ impl ObjectState {
             holders: BTreeSet::new(),
             is_record_lost: false,
             admission: Admission::Admitted,
+            is_file_forgotten: false,
             left_out: BTreeSet::new(),
             texts: BTreeMap::new(),
             case_name: None,
@@ -133,7 +134,14 @@ impl ObjectState {
 
         // MISP's API edits the stored event, and says so if a restore has lost some of it.
         let can_edit = !self.object.uses_misp_api() || self.holders.contains(&Member::At);
-        can_edit || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share)
+
+        // An erasure withdraws the earlier editions. If the edition with the rest is lost without a trace, the feed
+        // counts as withdrawn (`docs/guides/recovery.md`).
+        let is_lost_without_trace = self.is_record_lost && self.holders.is_empty();
+        let has_erasure = self.erased.iter().any(|(member, _)| *member == Member::At);
+        let has_feed_ended = self.object.format == Format::List && is_lost_without_trace && has_erasure;
+
+        (can_edit && !has_feed_ended) || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share)
     }
 
     /// Makes a version with a new TLP:RED value.
@@ -160,6 +168,7 @@ impl ObjectState {
         }
 
         self.is_record_lost &= version.time == self.current.time;
+        self.is_file_forgotten &= version.time == self.current.time;
         self.last_file = version.clone();
         self.set_current_version_and_holders(version.clone(), situation);
         Operation::Publish(version)
@@ -214,7 +223,11 @@ impl ObjectState {
         }
 
         // A hub that has lost or missed the version gets it now. One that has refused it does not decide again.
-        if situation.disturbance.is_none() && !self.is_refused() && self.object.channel != Channel::Api {
+        // A file that the origin has forgotten is a new version, which meets the disturbance like any other.
+        let states_no_version = matches!(self.object.format, Format::List | Format::Stix);
+        let is_new_version = std::mem::take(&mut self.is_file_forgotten) && states_no_version;
+        let is_delivered = situation.disturbance.is_none() || is_new_version;
+        if is_delivered && !self.is_refused() && self.object.channel != Channel::Api {
             self.set_current_version_and_holders(file.clone(), situation);
         }
         Operation::Publish(file)

@@ -56,6 +56,12 @@ impl Model {
             return false;
         }
 
+        // An officer can suspend a hub only once in 30 days.
+        let is_suspension = matches!(disturbance, Disturbance::SuspendOrigin | Disturbance::SuspendRecipient);
+        if is_suspension && !self.situation.once_suspended.insert(disturbance.affected_member()) {
+            return false;
+        }
+
         self.situation.disturbance = Some(disturbance);
         self.situation.since = self.situation.now;
         if disturbance == Disturbance::DaysPass {
@@ -102,6 +108,7 @@ fn needs_release_by_origin(action: Action) -> bool {
 /// but no restriction is (`docs/guides/recovery.md`).
 fn relax_expectations_after_restore(state: &mut ObjectState, member: Member, backup_time: i64) {
     make_unshared_version_optional(state, member, backup_time);
+    state.is_file_forgotten |= member == Member::At && state.sent_at > backup_time;
 
     // Only the partner writes draft comments and reports false positives.
     if member == state.object.partner {
@@ -114,7 +121,14 @@ fn make_unshared_version_optional(state: &mut ObjectState, member: Member, backu
     let version = &state.current;
     let strictest = version.strictest_label_at(member);
     let was_shared_whole = [Member::Lu, Member::Ee].iter().any(|other| version.strictest_label_at(*other) == strictest);
-    if state.sent_at > backup_time && (strictest == Some(Label::Red) || !was_shared_whole) {
+
+    // MISP's API keeps a dropped value as a deleted attribute, and names no recipients for one above TLP:GREEN.
+    let has_unshared_deletion = member == Member::At
+        && state.object.uses_misp_api()
+        && version.dropped.values().any(|value| value.label > Label::Green);
+
+    let is_recoverable = strictest != Some(Label::Red) && was_shared_whole && !has_unshared_deletion;
+    if state.sent_at > backup_time && !is_recoverable {
         state.holders.remove(&member);
         if member == Member::At {
             // The late member gets its history from the origin.

@@ -13,6 +13,8 @@ pub(in crate::model) struct Situation {
     /// When the disturbance began.
     pub(super) since: i64,
     pub(super) has_late_member: bool,
+    /// The hubs that the officer has suspended so far.
+    pub(super) once_suspended: BTreeSet<Member>,
 }
 
 impl Situation {
@@ -94,6 +96,8 @@ pub(in crate::model) struct ObjectState {
     /// Whether the origin may have lost its record of the recipients. The console's editor and history need that.
     pub(super) is_record_lost: bool,
     pub(super) admission: Admission,
+    /// Whether the origin has lost the digest of its last file, so that the same file may become the next version.
+    pub(super) is_file_forgotten: bool,
     /// What the correction of a withdrawn version has dropped. Hubs may refuse it (`docs/guides/withdraw.md`).
     pub(super) left_out: BTreeSet<Marker>,
     pub(super) texts: BTreeMap<Marker, Text>,

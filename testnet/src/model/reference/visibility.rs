@@ -1,6 +1,6 @@
 //! Who must and who must not see each marker.
 
-use super::state::{Content, FalsePositive, ObjectState, Situation, Text};
+use super::state::{Admission, Content, FalsePositive, ObjectState, Situation, Text};
 use super::version::Reader;
 use crate::model::marker::Marker;
 use crate::model::step::{Disturbance, Member};
@@ -117,6 +117,12 @@ impl ObjectState {
                 return Visibility::MustNot;
             }
         }
+
+        // A hub that has not admitted the newest version serves none, and shows no texts about it.
+        if text.quoted.is_some() && reader.member == Member::Lu && self.admission != Admission::Admitted {
+            return Visibility::May;
+        }
+
         Visibility::from_promise(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
     }
 }
