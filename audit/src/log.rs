@@ -53,7 +53,9 @@ pub(crate) fn replay_log<'a>(
     listed: &BundledLog,
     accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
-    match LogReplayer::from_verified_manifest(cx, bundle, listed, accumulator).and_then(|replay| replay.replay_all_leaves(accumulator)) {
+    match LogReplayer::from_verified_manifest(cx, bundle, listed, accumulator)
+        .and_then(|replay| replay.replay_all_leaves(accumulator))
+    {
         Ok(replay) => Some(replay),
         Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
             accumulator.findings.of_log(fault.verdict(), &listed.log, format_error(&fault));

@@ -137,7 +137,11 @@ struct ConsortiumBundles<'s> {
 }
 
 impl<'s> ConsortiumBundles<'s> {
-    fn load_and_verify_rosters(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
+    fn load_and_verify_rosters(
+        consortium: ConsortiumId,
+        bundles: Vec<Bundle<'s>>,
+        mut accumulator: ReplayAccumulator,
+    ) -> Self {
         let chain = verify_and_select_longest_chain(&bundles, &consortium, &mut accumulator.findings);
         let mut agreements = PartnerAgreements::from_chain(chain.as_ref());
         agreements.load_partner_roster_chains(&bundles, &mut accumulator.findings);

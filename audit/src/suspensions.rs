@@ -34,7 +34,11 @@ pub(crate) struct Suspensions(Vec<SuspensionBody>);
 
 impl Suspensions {
     /// Reads the suspensions in all bundles. One without a valid officer signature makes the result INVALID.
-    pub(crate) fn read_and_verify(bundles: &[Bundle<'_>], chain: Option<&RosterChain>, findings: &mut Findings) -> Self {
+    pub(crate) fn read_and_verify(
+        bundles: &[Bundle<'_>],
+        chain: Option<&RosterChain>,
+        findings: &mut Findings,
+    ) -> Self {
         let mut suspensions = Vec::new();
         for bundle in bundles {
             match read_verified_suspensions(bundle, chain, findings) {

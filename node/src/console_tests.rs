@@ -359,7 +359,13 @@ async fn the_sites_page_says_who_declared_and_who_refused() {
         json!({ "order": "declare", "sites": ["bank.example"], "reason": "a bank" }),
         json!({ "order": "refuse", "hub": "EE", "reason": "too many" }),
     ] {
-        bench.hub.node.control.sites.apply_and_record_change(OPERATOR, serde_json::from_value(request).unwrap()).unwrap();
+        bench
+            .hub
+            .node
+            .control
+            .sites
+            .apply_and_record_change(OPERATOR, serde_json::from_value(request).unwrap())
+            .unwrap();
     }
     let page = person.get("/sites").await.text();
     for expected in

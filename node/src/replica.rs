@@ -209,7 +209,11 @@ impl ReplicaOpenError {
 }
 
 /// Opens the features without their outbound connectors, which only the writer runs.
-fn open_features_without_connectors(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Features, FeatureError> {
+fn open_features_without_connectors(
+    config: &Config,
+    node: &Node,
+    accounts: Arc<Accounts>,
+) -> Result<Features, FeatureError> {
     let folder = node.services.backend.national_directory(&config.hub);
     let config = Config {
         csaf: Vec::new(),

@@ -82,7 +82,10 @@ mod tests {
 
     #[test]
     fn a_peer_cannot_forge_a_line_or_drive_the_terminal() {
-        assert_eq!(annotate_and_escape_log_line(b"reason=\x1b[2J\nERROR forged\n"), b"reason=\\u{1b}[2J\\u{a}ERROR forged\n");
+        assert_eq!(
+            annotate_and_escape_log_line(b"reason=\x1b[2J\nERROR forged\n"),
+            b"reason=\\u{1b}[2J\\u{a}ERROR forged\n"
+        );
         assert_eq!(annotate_and_escape_log_line("grüße\n".as_bytes()), "grüße\n".as_bytes());
     }
 }

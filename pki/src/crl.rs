@@ -21,7 +21,7 @@ use x509_cert::der::{Decode, Encode, EncodePem};
 use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 
 use crate::authority::{CrlEntry, HUB_DAYS, sign_revocation_list};
-use crate::certificate::{CertificateError, verify_issuer_and_validity, parse_and_verify_crl, parse_pem, public_key};
+use crate::certificate::{CertificateError, parse_and_verify_crl, parse_pem, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
@@ -211,7 +211,11 @@ fn decode_extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
 
 /// Resolves a hub, certificate file or serial number to serial numbers. They must be in the register, so that the issuing service
 /// can refuse to certify their keys again.
-fn resolve_and_register_serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>> {
+fn resolve_and_register_serials(
+    text: &str,
+    roster: &VerifiedRoster,
+    authority: &IssuingAuthority,
+) -> Result<Vec<Vec<u8>>> {
     if let Some(hub) = find_hub(text, roster) {
         let issued = authority.load_issued_certificates(&hub)?;
         if issued.is_empty() {

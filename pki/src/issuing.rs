@@ -20,7 +20,9 @@ use x509_cert::der::Encode;
 
 use crate::authority::{AuthorityKey, ISSUING_KEY, sign_hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, parse, parse_pem, public_key, to_pem};
+use crate::certificate::{
+    CertificateError, not_after, parse, parse_pem, public_key, to_pem, verify_issuer_and_validity,
+};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, rollback};

@@ -18,7 +18,8 @@ use x509_cert::der::Encode;
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate};
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{
-    CertificateError, verify_issuer_and_validity, check_request, not_after, parse, parse_pem, public_key, parse_requested_key, to_pem,
+    CertificateError, check_request, not_after, parse, parse_pem, parse_requested_key, public_key, to_pem,
+    verify_issuer_and_validity,
 };
 use crate::error::{PkiError, Result};
 use crate::issuing::PEM_BYTES_MAX;

@@ -68,13 +68,25 @@ pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport> {
     let usual = OfficerDecision::approval();
     let vet_again = arguments.vet_again.or(usual.vet_again);
     let decision = OfficerDecision { reason: arguments.reason.clone(), vet_again, evidence, ..usual };
-    sign_and_write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
+    sign_and_write_decision(
+        &arguments.request,
+        &arguments.chain,
+        &arguments.officer,
+        arguments.out.as_deref(),
+        decision,
+    )
 }
 
 pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport> {
     let reason = Some(arguments.reason.clone());
     let decision = OfficerDecision { verdict: ApprovalVerdict::Reject, reason, vet_again: None, evidence: Vec::new() };
-    sign_and_write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
+    sign_and_write_decision(
+        &arguments.request,
+        &arguments.chain,
+        &arguments.officer,
+        arguments.out.as_deref(),
+        decision,
+    )
 }
 
 pub(crate) struct OfficerDecision {

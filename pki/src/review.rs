@@ -180,7 +180,9 @@ fn check_one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) ->
     let country = request.body().country;
     let what = "one hub per country";
     match roster.hubs_in(country).next() {
-        None if !country::is_member_state(country.as_str()) => manual_check(what, &country::describe_code(country.as_str())),
+        None if !country::is_member_state(country.as_str()) => {
+            manual_check(what, &country::describe_code(country.as_str()))
+        }
         None => passed_check(what, &format!("{country} has no other")),
         Some(hub) => manual_check(what, &format!("{country} has {}; a second one needs `--exception`", hub.domain)),
     }
@@ -228,11 +230,7 @@ fn failed_check(what: &'static str, reason: &dyn std::fmt::Display) -> JoinReque
     JoinRequestCheck { what, outcome: CheckOutcome::Failed, text: reason.to_string() }
 }
 
-fn result_to_check<E: std::error::Error>(
-    what: &'static str,
-    result: Result<(), E>,
-    meaning: &str,
-) -> JoinRequestCheck {
+fn result_to_check<E: std::error::Error>(what: &'static str, result: Result<(), E>, meaning: &str) -> JoinRequestCheck {
     match result {
         Ok(()) => passed_check(what, meaning),
         Err(error) => failed_check(what, &error),

@@ -47,7 +47,11 @@ impl SparseTestFile {
 
     /// Checks that a file has the same content, and deletes it.
     pub(crate) fn verify_and_delete_copy(&self, copy: &Path) -> Result<()> {
-        ensure!(hash_file_sha256(copy)? == hash_file_sha256(&self.path)?, "`{}` differs from the original", copy.display());
+        ensure!(
+            hash_file_sha256(copy)? == hash_file_sha256(&self.path)?,
+            "`{}` differs from the original",
+            copy.display()
+        );
         Ok(std::fs::remove_file(copy)?)
     }
 }

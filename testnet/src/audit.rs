@@ -37,9 +37,12 @@ pub(crate) fn run_audit_replay(
     until: Option<u64>,
 ) -> Result<AuditRunResult> {
     match until {
-        Some(until) => {
-            run_audit_replay_with_options(programs, bundles, consortium, &["--confirmed-by", "any", "--until", &until.to_string()])
-        }
+        Some(until) => run_audit_replay_with_options(
+            programs,
+            bundles,
+            consortium,
+            &["--confirmed-by", "any", "--until", &until.to_string()],
+        ),
         None => run_audit_replay_with_options(programs, bundles, consortium, &[]),
     }
 }

@@ -272,12 +272,12 @@ fn run_subcommand(command: Command) -> Result<()> {
                 run_torture(torture, hubs, &TorturePlan { directory, rounds, seed })
             })
         }
-        Command::Load { options, figures, dir, keep } => {
-            run_in_scratch_directory(dir, "load", keep, |directory| run_benchmarks_and_save_results(directory, &options, figures.as_deref()))
-        }
-        Command::FullSize { options, dir, keep } => {
-            run_in_scratch_directory(dir, "full-size", keep, |directory| full_size::run_full_size_test(directory, &options))
-        }
+        Command::Load { options, figures, dir, keep } => run_in_scratch_directory(dir, "load", keep, |directory| {
+            run_benchmarks_and_save_results(directory, &options, figures.as_deref())
+        }),
+        Command::FullSize { options, dir, keep } => run_in_scratch_directory(dir, "full-size", keep, |directory| {
+            full_size::run_full_size_test(directory, &options)
+        }),
         Command::Simulate(arguments) => simulate::run_simulation_command(&arguments),
         Command::Release(command) => {
             run_in_scratch_directory(None, "release", false, |scratch| release::run_release_command(&command, scratch))
@@ -308,58 +308,80 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
     let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, only, from, releases } = arguments;
 
     match scenario {
-        Scenario::FirstLight => {
-            run_in_scratch_directory(dir, "first-light", keep, |directory| first_light::run_introductory_demo(directory, seed))
+        Scenario::FirstLight => run_in_scratch_directory(dir, "first-light", keep, |directory| {
+            first_light::run_introductory_demo(directory, seed)
+        }),
+        Scenario::Fork => {
+            run_in_scratch_directory(dir, "fork", keep, |directory| fork::run_fork_scenario(directory, hubs))
         }
-        Scenario::Fork => run_in_scratch_directory(dir, "fork", keep, |directory| fork::run_fork_scenario(directory, hubs)),
         Scenario::Policy => run_in_scratch_directory(dir, "policy", keep, policy::run_policy_change_scenario),
         Scenario::PolicyExamples => run_in_scratch_directory(dir, "policy-examples", keep, policy_examples::run),
         Scenario::TenYears => run_in_scratch_directory(dir, "ten-years", keep, ten_years::run_ten_year_scenario),
         Scenario::Renewal => run_in_scratch_directory(dir, "renewal", keep, renewal::run_key_renewal_scenario),
         Scenario::Restore => {
             let only = parse_parts_or_exit(&only);
-            run_in_scratch_directory(dir, "restore", keep, |directory| restore::run_restore_scenario(directory, rounds, seed, &only))
+            run_in_scratch_directory(dir, "restore", keep, |directory| {
+                restore::run_restore_scenario(directory, rounds, seed, &only)
+            })
         }
         Scenario::DiskLoss => run_in_scratch_directory(dir, "disk-loss", keep, disk_loss::run_disk_loss_scenario),
-        Scenario::TokenFaults => {
-            run_in_scratch_directory(dir, "token-faults", keep, |directory| token_faults::run_token_fault_scenario(directory, rounds))
-        }
+        Scenario::TokenFaults => run_in_scratch_directory(dir, "token-faults", keep, |directory| {
+            token_faults::run_token_fault_scenario(directory, rounds)
+        }),
         Scenario::Withdrawal => run_in_scratch_directory(dir, "withdrawal", keep, withdrawal::run_withdrawal_scenario),
-        Scenario::Restrictions => run_in_scratch_directory(dir, "restrictions", keep, restrictions::run_restrictions_scenario),
-        Scenario::Diagnosis => run_in_scratch_directory(dir, "diagnosis", keep, diagnosis::run_fault_diagnosis_scenario),
+        Scenario::Restrictions => {
+            run_in_scratch_directory(dir, "restrictions", keep, restrictions::run_restrictions_scenario)
+        }
+        Scenario::Diagnosis => {
+            run_in_scratch_directory(dir, "diagnosis", keep, diagnosis::run_fault_diagnosis_scenario)
+        }
         Scenario::Firewalls => run_in_scratch_directory(dir, "firewalls", keep, firewalls::run_firewall_scenario),
-        Scenario::EarlyWarning => run_in_scratch_directory(dir, "early-warning", keep, early_warning::run_early_warning_scenario),
+        Scenario::EarlyWarning => {
+            run_in_scratch_directory(dir, "early-warning", keep, early_warning::run_early_warning_scenario)
+        }
         Scenario::Desk => run_in_scratch_directory(dir, "desk", keep, desk::run_operator_tasks_scenario),
         Scenario::Files => run_in_scratch_directory(dir, "files", keep, files::run_file_publishing_scenario),
-        Scenario::Attachments => {
-            run_in_scratch_directory(dir, "attachments", keep, |directory| attachments::run_attachment_scenario(directory, mib))
-        }
+        Scenario::Attachments => run_in_scratch_directory(dir, "attachments", keep, |directory| {
+            attachments::run_attachment_scenario(directory, mib)
+        }),
         Scenario::Formats => run_in_scratch_directory(dir, "formats", keep, formats::run_formats_scenario),
-        Scenario::Standing => {
-            run_in_scratch_directory(dir, "standing", keep, |directory| standing::run_membership_scenario(directory, seed))
-        }
+        Scenario::Standing => run_in_scratch_directory(dir, "standing", keep, |directory| {
+            standing::run_membership_scenario(directory, seed)
+        }),
         Scenario::History => run_in_scratch_directory(dir, "history", keep, history::run_late_admission_scenario),
-        Scenario::Members => run_in_scratch_directory(dir, "members", keep, members::run_contacts_and_associates_scenario),
+        Scenario::Members => {
+            run_in_scratch_directory(dir, "members", keep, members::run_contacts_and_associates_scenario)
+        }
         Scenario::National => run_in_scratch_directory(dir, "national", keep, national::run_national_api_scenario),
         Scenario::Ring => run_in_scratch_directory(dir, "ring", keep, ring::run_misp_ring_scenario),
-        Scenario::Large => run_in_scratch_directory(dir, "large", keep, |directory| large::run_large_event_scenario(directory, attributes as usize)),
-        Scenario::Transfers => run_in_scratch_directory(dir, "transfers", keep, |directory| transfers::run_file_transfer_scenario(directory, seed)),
+        Scenario::Large => run_in_scratch_directory(dir, "large", keep, |directory| {
+            large::run_large_event_scenario(directory, attributes as usize)
+        }),
+        Scenario::Transfers => run_in_scratch_directory(dir, "transfers", keep, |directory| {
+            transfers::run_file_transfer_scenario(directory, seed)
+        }),
 
         // `only` selects parts of the scenario. The partner consortium runs the programs in the last `from`.
         Scenario::Bridged => {
             let only = parse_parts_or_exit(&only);
             run_in_scratch_directory(dir, "bridged", keep, |directory| {
-                transfers::bridged::run_bridged_restrictions_scenario(directory, &only, from.last().map(PathBuf::as_path))
+                transfers::bridged::run_bridged_restrictions_scenario(
+                    directory,
+                    &only,
+                    from.last().map(PathBuf::as_path),
+                )
             })
         }
-        Scenario::TransferRing => run_in_scratch_directory(dir, "transfer-ring", keep, transfer_ring::run_bridge_ring_scenario),
+        Scenario::TransferRing => {
+            run_in_scratch_directory(dir, "transfer-ring", keep, transfer_ring::run_bridge_ring_scenario)
+        }
         Scenario::Matching => run_in_scratch_directory(dir, "matching", keep, matching::run_private_matching_scenario),
         Scenario::Adoption => run_in_scratch_directory(dir, "adoption", keep, |directory| {
             ten_years::adoption::run_old_consortium_scenario(directory, releases.as_deref())
         }),
-        Scenario::Upgrade => {
-            run_in_scratch_directory(dir, "upgrade", keep, |directory| upgrade::run_upgrade_scenario(directory, &from, releases.as_deref()))
-        }
+        Scenario::Upgrade => run_in_scratch_directory(dir, "upgrade", keep, |directory| {
+            upgrade::run_upgrade_scenario(directory, &from, releases.as_deref())
+        }),
     }
 }
 

@@ -80,7 +80,12 @@ impl<'a> Consortium<'a> {
     }
 
     /// Returns the `roster next` options that add a partner and assign `hub` to it.
-    pub(crate) fn prepare_partner_agreement_options(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
+    pub(crate) fn prepare_partner_agreement_options(
+        &self,
+        (name, id): (&str, &str),
+        hub: usize,
+        ceiling: &str,
+    ) -> Result<Vec<String>> {
         let agreement = self.topology.root.join(format!("agreement-{name}.txt"));
         std::fs::write(&agreement, format!("The agreement of {} with {name}.\n", self.name))?;
         let until = jiff::Zoned::now().date().checked_add(jiff::Span::new().years(1))?;
@@ -140,7 +145,11 @@ impl<'a> Consortium<'a> {
     }
 
     /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
-    pub(crate) fn check_bundles_pass_audit(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
+    pub(crate) fn check_bundles_pass_audit(
+        &self,
+        bundles: &[PathBuf],
+        options: &[&str],
+    ) -> Result<audit::AuditRunResult> {
         let replay = audit::run_audit_replay_with_options(self.programs, bundles, &self.id, options)?;
         let name = self.name;
         let verdict = &replay.verdict;

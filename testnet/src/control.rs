@@ -49,7 +49,12 @@ impl ControlConnection {
         self.send_request_for_json(Method::POST, target, body.into()).await
     }
 
-    async fn send_request_for_json<T: DeserializeOwned>(&mut self, method: Method, target: &str, body: Bytes) -> Result<T> {
+    async fn send_request_for_json<T: DeserializeOwned>(
+        &mut self,
+        method: Method,
+        target: &str,
+        body: Bytes,
+    ) -> Result<T> {
         self.sender.ready().await?;
         let request = Request::builder().method(method).uri(target).header(hyper::header::HOST, "cresset");
         let answer = self.sender.send_request(request.body(Full::new(body))?).await?;

@@ -143,7 +143,10 @@ pub(crate) fn change_roster(
     let mut next = programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
     next.arg("--officer").arg(keyholder_file(&topology.officers[0]));
-    office.run_with_holder_token(&topology.officers[0], office.add_roster_arguments(&mut next, version - 1, consortium))?;
+    office.run_with_holder_token(
+        &topology.officers[0],
+        office.add_roster_arguments(&mut next, version - 1, consortium),
+    )?;
     office.sign_and_assemble_roster(&body, version, consortium)?;
     Ok(office.roster_path(version))
 }
@@ -161,7 +164,10 @@ pub(crate) fn revoke_hub_certificates(
     command.args(["crl", "--revoke", hub, "--reason", "key-compromise"]);
     command.arg("--issuing").arg(keyholder_file(&topology.issuing_authority));
     command.arg("--ceremony").arg(office.ceremony_directory());
-    office.run_with_holder_token(&topology.issuing_authority, office.add_roster_arguments(&mut command, version, consortium))?;
+    office.run_with_holder_token(
+        &topology.issuing_authority,
+        office.add_roster_arguments(&mut command, version, consortium),
+    )?;
     Ok(office.ceremony_directory().join("issuing.crl"))
 }
 

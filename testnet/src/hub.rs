@@ -138,7 +138,9 @@ impl<'a> Hub<'a> {
 
     pub(crate) fn export_bundle(&self, directory: &Path) -> Result<ExportOutput> {
         let mut command = self.command(&["--json", "export"]);
-        parse_json_output(&run_expecting_exit_codes(command.arg(directory), &[0]).with_context(|| self.error_context())?)
+        parse_json_output(
+            &run_expecting_exit_codes(command.arg(directory), &[0]).with_context(|| self.error_context())?,
+        )
     }
 
     pub(crate) fn run_fsck(&self) -> Result<Fsck> {

@@ -50,7 +50,9 @@ impl Officers<'_> {
         let holder = &self.topology.officers[officer];
         command.arg("--officer").arg(keyholder_file(holder)).arg("--out").arg(file);
         let office = self.pki_admin();
-        office.run_with_holder_token(holder, office.add_roster_arguments(&mut command, self.version, self.consortium)).map(drop)
+        office
+            .run_with_holder_token(holder, office.add_roster_arguments(&mut command, self.version, self.consortium))
+            .map(drop)
     }
 
     fn pki_admin(&self) -> TestPkiAdmin<'_> {

@@ -115,7 +115,8 @@ impl TestPkiAdmin<'_> {
 
         let group_id = self.write_first_roster(consortium, &approvals, group)?;
         for site in &self.topology.hubs {
-            self.issue_welcome_and_finish_enrolment(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
+            self.issue_welcome_and_finish_enrolment(site, consortium, 1)
+                .with_context(|| format!("{} cannot be admitted", site.name))?;
         }
         self.report_first_roster(story, group);
         Ok(group_id)
@@ -169,7 +170,12 @@ impl TestPkiAdmin<'_> {
         command
     }
 
-    pub(crate) fn review_and_approve_requests(&self, sites: &[HubSite], consortium: &str, version: u64) -> Result<Vec<PathBuf>> {
+    pub(crate) fn review_and_approve_requests(
+        &self,
+        sites: &[HubSite],
+        consortium: &str,
+        version: u64,
+    ) -> Result<Vec<PathBuf>> {
         let mut approvals = Vec::new();
         for site in sites {
             let mut review = self.programs.command("cresset-pki");
@@ -242,7 +248,12 @@ impl TestPkiAdmin<'_> {
         Ok(())
     }
 
-    pub(crate) fn issue_welcome_and_finish_enrolment(&self, site: &HubSite, consortium: &str, version: u64) -> Result<()> {
+    pub(crate) fn issue_welcome_and_finish_enrolment(
+        &self,
+        site: &HubSite,
+        consortium: &str,
+        version: u64,
+    ) -> Result<()> {
         let welcome = self.issue_welcome_bundle(site, consortium, version, &request_file(site), "welcome")?;
         let mut finish = Hub::new(self.programs, site).command(&["enrol", "finish"]);
         run_expecting_exit_codes(finish.arg(&welcome), &[0])?;
@@ -263,7 +274,10 @@ impl TestPkiAdmin<'_> {
         issue.arg("issue").arg("--issuing").arg(keyholder_file(&self.topology.issuing_authority));
         issue.arg("--ceremony").arg(self.ceremony_directory()).arg("--request").arg(request);
         issue.arg("--certificate").arg(site.directory.join(format!("{name}.pem"))).arg("--welcome").arg(&welcome);
-        self.run_with_holder_token(&self.topology.issuing_authority, self.add_roster_arguments(&mut issue, version, consortium))?;
+        self.run_with_holder_token(
+            &self.topology.issuing_authority,
+            self.add_roster_arguments(&mut issue, version, consortium),
+        )?;
         Ok(welcome)
     }
 

@@ -9,7 +9,12 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// Publishes the sample event from the first hub to the group and the last hub.
-pub(crate) fn publish_sample_event(story: &StepReporter, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
+pub(crate) fn publish_sample_event(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    topology: &Topology,
+    group: &str,
+) -> Result<()> {
     let event = fixture::write_beacon(&topology.root, group)?;
     let mut options = vec!["--group", group];
     if let [_, .., last] = topology.hubs.as_slice() {

@@ -252,8 +252,11 @@ impl HubSite {
         let created = DirBuilder::new().mode(0o700).create(&directory);
         created.with_context(|| format!("cannot create `{}`", directory.display()))?;
         let console_port = self.console_port.map(|_| ports::reserve_free_port()).transpose()?;
-        let machine =
-            Self { console_port, first_machine: Some(self.directory.clone()), ..self.clone_with_directory_and_ports(directory)? };
+        let machine = Self {
+            console_port,
+            first_machine: Some(self.directory.clone()),
+            ..self.clone_with_directory_and_ports(directory)?
+        };
 
         let mut text = std::fs::read_to_string(self.config_file())?;
         for (old, new) in self.ports().zip(machine.ports()) {

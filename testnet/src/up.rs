@@ -77,8 +77,9 @@ pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
 
     // The network borrows `topology`, so process ids and API keys go into a copy.
     let mut running = topology.clone();
-    let mut network =
-        story.run_step("Start the hubs", || start_hubs_and_add_accounts(&story, &programs, &topology, &mut running, options))?;
+    let mut network = story.run_step("Start the hubs", || {
+        start_hubs_and_add_accounts(&story, &programs, &topology, &mut running, options)
+    })?;
 
     // Add the demonstration data that was asked for.
     if let Some(clock) = &programs.clock {

@@ -44,8 +44,9 @@ pub(super) const fn severity_class(verdict: Verdict) -> &'static str {
 /// The hubs in scope, by the names of their countries.
 pub(super) fn format_audited_hubs(report: &Report) -> String {
     let logs = report.logs.iter().filter(|log| log.in_scope);
-    let names: BTreeSet<&str> =
-        logs.map(|log| log.country.as_deref().and_then(cresset_cli::country::look_up_name).unwrap_or(&log.origin)).collect();
+    let names: BTreeSet<&str> = logs
+        .map(|log| log.country.as_deref().and_then(cresset_cli::country::look_up_name).unwrap_or(&log.origin))
+        .collect();
     match names.len() {
         0 => "the audited hubs".to_owned(),
         1..=NAMED_MAX => format_list(names),

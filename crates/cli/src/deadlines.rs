@@ -245,8 +245,9 @@ mod tests {
     #[test]
     fn reminders_go_on_after_the_deadline() {
         let vetting = Deadline::new(DeadlineKind::Vetting, "at.hub.example", day(100));
-        let days: Vec<u64> =
-            (1..1_000).filter(|at| vetting.compute_reminder_number(day(*at)) != vetting.compute_reminder_number(day(at - 1))).collect();
+        let days: Vec<u64> = (1..1_000)
+            .filter(|at| vetting.compute_reminder_number(day(*at)) != vetting.compute_reminder_number(day(at - 1)))
+            .collect();
         assert_eq!(days[..7], [70, 86, 93, 99, 100, 107, 114]);
         assert_eq!(days.last(), Some(&996));
         assert_eq!(vetting.urgency_level(day(999)), Due);

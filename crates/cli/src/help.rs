@@ -161,7 +161,8 @@ mod tests {
 
     #[test]
     fn completions_know_the_commands() {
-        let script = String::from_utf8(crate::generate_completions(Shell::Bash, HELP.add_help_and_completions(tool()))).unwrap();
+        let script =
+            String::from_utf8(crate::generate_completions(Shell::Bash, HELP.add_help_and_completions(tool()))).unwrap();
         assert!(script.contains("--json") && script.contains("new"), "{script}");
     }
 }

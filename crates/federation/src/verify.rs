@@ -131,7 +131,13 @@ pub fn verify_plaintext(
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
-        objects.extend(read_objects_and_withdrawals(&mut parts, tree.attach_inclusion_proofs(audit.items), record, &checkpoints, &mut withdrawals)?);
+        objects.extend(read_objects_and_withdrawals(
+            &mut parts,
+            tree.attach_inclusion_proofs(audit.items),
+            record,
+            &checkpoints,
+            &mut withdrawals,
+        )?);
     }
 
     // An authentic object may still not be imported, for example if its label is too strict. Flag it without

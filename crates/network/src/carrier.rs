@@ -83,7 +83,9 @@ pub(crate) async fn accept_circuits(
     transport: mpsc::Sender<(Tunnel, Stream)>,
 ) {
     while let Some((peer, mut stream)) = incoming.next().await {
-        let Some(carrier) = authorize_and_rate_limit_peer(&network, &peer, RateLimitedResource::Streams) else { continue };
+        let Some(carrier) = authorize_and_rate_limit_peer(&network, &peer, RateLimitedResource::Streams) else {
+            continue;
+        };
 
         let may_carry = membership.borrow().may_carry(&carrier);
         // After any failure, dropping the stream resets it, and the other hub dials again.
@@ -137,7 +139,10 @@ impl Carrier {
         while let Some((peer, stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
 
-            let Some(from) = authorize_and_rate_limit_peer(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
+            let Some(from) = authorize_and_rate_limit_peer(&carrier.network, &peer, RateLimitedResource::Circuits)
+            else {
+                continue;
+            };
             let carrier = carrier.clone();
             running.spawn_boxed(async move {
                 if let Err(error) = carrier.serve_circuit(from, stream).await {

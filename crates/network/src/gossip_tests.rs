@@ -78,7 +78,10 @@ async fn a_burst_is_offered_in_control_messages_that_fit_the_default_limit() {
             let is_ready = is_known && relay.behaviour().all_mesh_peers().eq([&origin_id]);
             if !is_sent && is_ready && origin.behaviour().all_mesh_peers().count() == 1 {
                 for number in 0..BURST {
-                    origin.behaviour_mut().publish(build_announcement_topic(&CONSORTIUM), number.to_be_bytes()).unwrap();
+                    origin
+                        .behaviour_mut()
+                        .publish(build_announcement_topic(&CONSORTIUM), number.to_be_bytes())
+                        .unwrap();
                 }
                 is_sent = true;
             }

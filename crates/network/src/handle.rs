@@ -22,7 +22,9 @@ use super::messages::{
 };
 use super::peers::{DialAttempt, Peer, Peers};
 use super::serve::EnvelopeBytes;
-use super::streams::{StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request};
+use super::streams::{
+    StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request,
+};
 use crate::rate_limit::RateLimits;
 use crate::transport::{Handshaker, Identity, TlsError};
 

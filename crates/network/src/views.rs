@@ -176,7 +176,8 @@ async fn serve_view(
 
     // Send the length and then the bytes, within a time limit that grows with the size.
     frame::write_message_unflushed(&mut stream, &(payload.len() as u64)).await?;
-    let written = tokio::time::timeout(request.compute_timeout(), frame::write_data_frames(&mut stream, &payload)).await;
+    let written =
+        tokio::time::timeout(request.compute_timeout(), frame::write_data_frames(&mut stream, &payload)).await;
     written.map_err(|_| FrameError::Stalled)??;
     stream.close().await.map_err(FrameError::Io)
 }

@@ -166,14 +166,18 @@ impl Db {
     }
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
-        let Some(databases) = self.postgres_databases() else { return Ok(self.with_borrowed_value(cf, key, |_| ())?.is_some()) };
+        let Some(databases) = self.postgres_databases() else {
+            return Ok(self.with_borrowed_value(cf, key, |_| ())?.is_some());
+        };
         self.counters.record_reads(1);
         Ok(databases.main.contains(cf.name(), key.as_ref())?)
     }
 
     /// [`Self::contains`] for several keys, in one round trip.
     pub(crate) fn contains_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<bool>> {
-        let Some(databases) = self.postgres_databases() else { return keys.iter().map(|key| self.contains(cf, key)).collect() };
+        let Some(databases) = self.postgres_databases() else {
+            return keys.iter().map(|key| self.contains(cf, key)).collect();
+        };
         self.counters.record_reads(keys.len());
         Ok(databases.main.contains_many(cf.name(), &Vec::from_iter(keys.iter().map(AsRef::as_ref)))?)
     }

@@ -224,7 +224,11 @@ impl Store {
         }
     }
 
-    fn visit_rows_in_write_batches(&self, cf: Cf, mut delete: impl FnMut(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>) -> Result<()> {
+    fn visit_rows_in_write_batches(
+        &self,
+        cf: Cf,
+        mut delete: impl FnMut(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut rows = self.db.scan(cf, &[], None).peekable();
         while rows.peek().is_some() {

@@ -344,7 +344,13 @@ impl Logs {
     }
 
     /// Puts the index rows and public openings of consecutive leaves into the batch.
-    fn put_indexes_and_openings(batch: &mut Batch<'_>, log: LogNumber, first: u64, entries: &[&Entry], hashes: &[NodeHash]) {
+    fn put_indexes_and_openings(
+        batch: &mut Batch<'_>,
+        log: LogNumber,
+        first: u64,
+        entries: &[&Entry],
+        hashes: &[NodeHash],
+    ) {
         for ((index, entry), hash) in (first..).zip(entries).zip(hashes) {
             let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
             Self::put_indexes(batch, log, LeafIndex(index), hash, header);

@@ -92,8 +92,12 @@ impl Store {
 
     /// Replaces the plaintext in object records, queued appends and private rows.
     fn encrypt_rows_in_place(&self) -> Result<()> {
-        self.rewrite_rows(Cf::Object, &[], |batch, key, value| self.encrypt_and_store_record_details(batch, key, value))?;
-        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_and_rewrite_queued_append(batch, key, value))?;
+        self.rewrite_rows(Cf::Object, &[], |batch, key, value| {
+            self.encrypt_and_store_record_details(batch, key, value)
+        })?;
+        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| {
+            self.encrypt_and_rewrite_queued_append(batch, key, value)
+        })?;
 
         for (cf, prefix) in PRIVATE_ROWS {
             self.rewrite_rows(cf, prefix, |batch, key, value| {

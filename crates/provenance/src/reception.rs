@@ -95,7 +95,8 @@ impl Store {
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
         let envelopes = self.take_and_spool_envelopes(&mut receptions, destroyed.clone())?;
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
-        let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects_and_persist_keys(objects)? };
+        let objects =
+            if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects_and_persist_keys(objects)? };
 
         // Counters and statuses are read and then updated.
         let _commit = self.db.lock_commit();
@@ -205,7 +206,12 @@ impl Store {
         Ok(object.payload.take_envelope_key().map(|key| EnvelopeSourceLeaf { log, index, key }))
     }
 
-    fn put_key_opening_and_review(&self, batch: &mut Batch<'_>, log: LogNumber, reception: &ProcessedLeaf) -> Result<()> {
+    fn put_key_opening_and_review(
+        &self,
+        batch: &mut Batch<'_>,
+        log: LogNumber,
+        reception: &ProcessedLeaf,
+    ) -> Result<()> {
         let leaf = Key::from_leaf(log, reception.index);
         if let Some(key) = &reception.audience_key {
             self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;

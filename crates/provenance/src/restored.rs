@@ -391,7 +391,11 @@ impl Store {
     }
 
     /// Starts an undo record for each leaf from `first` on that has an idempotency key.
-    fn collect_publish_key_undo_records(&self, number: LogNumber, first: LeafIndex) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
+    fn collect_publish_key_undo_records(
+        &self,
+        number: LogNumber,
+        first: LeafIndex,
+    ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
         let mut undo_records = BTreeMap::new();
         for row in self.db.scan(Cf::PublishKey, &[], None) {
             let (key, value) = row?;

@@ -125,7 +125,12 @@ struct TileFileWriter<'a> {
 }
 
 impl TileFileWriter<'_> {
-    fn write_missing_and_remove_partials(&mut self, path: &str, width: u64, content: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
+    fn write_missing_and_remove_partials(
+        &mut self,
+        path: &str,
+        width: u64,
+        content: impl FnOnce() -> Result<Vec<u8>>,
+    ) -> Result<()> {
         let target = self.directory.join(path);
         if target.is_file() {
             self.kept += 1;

@@ -83,8 +83,7 @@ fn check_and_list_storage_settings(config: &Config) -> Result<Vec<(&'static str,
 fn list_optional_services(config: &Config) -> Vec<(&'static str, String)> {
     let mut settings = Vec::new();
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
-    settings
-        .extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.describe_destination()))));
+    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.describe_destination()))));
     if let Some(matching) = &config.matching {
         settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
     }
@@ -189,7 +188,13 @@ fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, Str
 
     // Each kind has its own configuration type. `egress` holds the settings for the outgoing connection.
     for server in &config.misp {
-        report.add_and_check_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
+        report.add_and_check_server(
+            "misp",
+            &server.name,
+            &server.url,
+            server.egress(),
+            Some(server.key_file.as_path()),
+        );
     }
     for feed in &config.feed {
         report.add_and_check_server("feed", &feed.name, &feed.url, feed.egress(), feed.key_file.as_deref());
@@ -324,7 +329,13 @@ mod tests {
     fn a_server_is_shown_without_password_and_query() {
         let mut settings = Vec::new();
         let mut report = SourceReport { settings: &mut settings, warnings: Vec::new() };
-        report.add_and_check_server("feed", "a", "https://user:s3cr3t@feed.example/a?key=s3cr3t", EgressSettings::default(), None);
+        report.add_and_check_server(
+            "feed",
+            "a",
+            "https://user:s3cr3t@feed.example/a?key=s3cr3t",
+            EgressSettings::default(),
+            None,
+        );
 
         assert!(!report.warnings.concat().contains("s3cr3t"));
         assert_eq!(settings, [("feed", "a: https://...@feed.example/a?...".to_owned())]);
@@ -332,7 +343,8 @@ mod tests {
 
     #[test]
     fn a_hub_on_postgresql_is_told_to_share_its_attachments() {
-        let warning = |backend, directory| build_local_attachments_warning(backend, Path::new(directory), Path::new("/data"));
+        let warning =
+            |backend, directory| build_local_attachments_warning(backend, Path::new(directory), Path::new("/data"));
         assert!(warning(BackendKind::Postgres, "/data/attachments").unwrap().contains("[attachments] directory"));
         assert_eq!(warning(BackendKind::Postgres, "/shared"), None);
         assert_eq!(warning(BackendKind::Embedded, "/data/attachments"), None);

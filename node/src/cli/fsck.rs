@@ -68,7 +68,11 @@ fn poll_daemon_check(
 }
 
 /// Opens the store of a stopped hub and checks it. An embedded store is also repaired if the arguments say so.
-fn check_or_repair_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
+fn check_or_repair_stopped_hub(
+    config: &Config,
+    arguments: &FsckArguments,
+    bar: &ProgressBar,
+) -> Result<FsckResponse, NodeError> {
     super::refuse_running_as_root(config)?;
     let backend = storage::open_for_writing(&config.hub)?;
     let data_dir = DataDir::from_backend(&backend, &config.hub);

@@ -276,7 +276,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Doctor => return doctor::run_and_print_checks(config, output),
         Command::Enrol(command) => return enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
         Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
-        Command::Migrate(arguments) => return migrate::run_migrate_command(&load_config_for_writing(config)?, arguments, output),
+        Command::Migrate(arguments) => {
+            return migrate::run_migrate_command(&load_config_for_writing(config)?, arguments, output);
+        }
         Command::Signer => return signer::run_signer_process(),
         Command::Recover(arguments) => {
             return recover::recover_hub_or_request_welcome(&load_config_for_writing(config)?, arguments, output);
@@ -293,7 +295,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
             let client = ControlClient::new(&config.api.socket);
             publish::commands::run_publish_command(&client, arguments, config.hub.publish.unread_text, output)
         }
-        Command::Alert(command) => cresset_alerts::commands::run_alert_command(&new_control_client(config)?, command, output),
+        Command::Alert(command) => {
+            cresset_alerts::commands::run_alert_command(&new_control_client(config)?, command, output)
+        }
         Command::Case(command) => {
             cresset_alerts::commands::run_case_command(&new_control_client(config)?, command, output)
         }
@@ -309,15 +313,21 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Withdrawals(arguments) => {
             withdrawals::commands::run_withdrawals_command(&new_control_client(config)?, arguments, output)
         }
-        Command::LegalHold(command) => legal_holds::commands::run_legal_hold_command(&new_control_client(config)?, command, output),
+        Command::LegalHold(command) => {
+            legal_holds::commands::run_legal_hold_command(&new_control_client(config)?, command, output)
+        }
         Command::Plan(command) => plans::commands::show_or_approve_plan(&new_control_client(config)?, command, output),
         Command::Review(command) => review::commands::run_review_command(&new_control_client(config)?, command, output),
         Command::Held => review::commands::show_held_content(&new_control_client(config)?, output),
         Command::Marking(arguments) => marking::show_file_markings(arguments, output),
 
         // Finding and analysing.
-        Command::List(arguments) => list::commands::list_or_follow_objects(&new_control_client(config)?, arguments, output),
-        Command::Search(arguments) => search::commands::run_search_command(&new_control_client(config)?, arguments, output),
+        Command::List(arguments) => {
+            list::commands::list_or_follow_objects(&new_control_client(config)?, arguments, output)
+        }
+        Command::Search(arguments) => {
+            search::commands::run_search_command(&new_control_client(config)?, arguments, output)
+        }
         Command::Lookup(arguments) => {
             cresset_analysis::commands::lookup::run_lookup_command(&new_control_client(config)?, arguments, output)
         }
@@ -328,8 +338,12 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Concerns(arguments) => {
             cresset_constituents::commands::run_concerns_command(&new_control_client(config)?, arguments, output)
         }
-        Command::Report(arguments) => cresset_report::commands::run_report_command(&new_control_client(config)?, arguments, output),
-        Command::History(arguments) => history::commands::run_history_command(&new_control_client(config)?, arguments, output),
+        Command::Report(arguments) => {
+            cresset_report::commands::run_report_command(&new_control_client(config)?, arguments, output)
+        }
+        Command::History(arguments) => {
+            history::commands::run_history_command(&new_control_client(config)?, arguments, output)
+        }
         Command::Sites(command) => sites::commands::run_sites_command(&new_control_client(config)?, command, output),
         Command::Benign(command) => benign::commands::run_benign_command(&new_control_client(config)?, command, output),
         Command::Reference(command) => {
@@ -354,25 +368,43 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Release(command) => {
             orders::commands::run_release_command(&new_control_client(config)?, command, output)
         }
-        Command::Subject(command) => subject::commands::run_subject_command(&new_control_client(config)?, command, output),
-        Command::Impact(arguments) => impact::commands::show_impact_report(&new_control_client(config)?, arguments, output),
-        Command::Contacts(arguments) => contacts::commands::run_contacts_command(&new_control_client(config)?, arguments, output),
-        Command::Leave(arguments) => leaving::commands::run_leave_command(&new_control_client(config)?, arguments, output),
+        Command::Subject(command) => {
+            subject::commands::run_subject_command(&new_control_client(config)?, command, output)
+        }
+        Command::Impact(arguments) => {
+            impact::commands::show_impact_report(&new_control_client(config)?, arguments, output)
+        }
+        Command::Contacts(arguments) => {
+            contacts::commands::run_contacts_command(&new_control_client(config)?, arguments, output)
+        }
+        Command::Leave(arguments) => {
+            leaving::commands::run_leave_command(&new_control_client(config)?, arguments, output)
+        }
 
         // Some policy commands work offline, so the client is created only on demand.
-        Command::Policy(command) => return policy::commands::run_policy_command(command, || new_control_client(config), output),
+        Command::Policy(command) => {
+            return policy::commands::run_policy_command(command, || new_control_client(config), output);
+        }
         Command::Orders => orders::commands::list_operator_actions(&new_control_client(config)?, output),
         Command::Status => status::commands::show_status(&new_control_client(config)?, output),
 
         // Accounts and connected systems.
-        Command::Account(command) => accounts::commands::run_account_command(&new_control_client(config)?, command, output),
-        Command::Console(command) => console::commands::create_sign_in_link(&new_control_client(config)?, command, output),
-        Command::Contribution(command) => contributions::commands::run_contribution_command(&new_control_client(config)?, command, output),
+        Command::Account(command) => {
+            accounts::commands::run_account_command(&new_control_client(config)?, command, output)
+        }
+        Command::Console(command) => {
+            console::commands::create_sign_in_link(&new_control_client(config)?, command, output)
+        }
+        Command::Contribution(command) => {
+            contributions::commands::run_contribution_command(&new_control_client(config)?, command, output)
+        }
         Command::Notify(command) => cresset_notify::commands::run(&new_control_client(config)?, command, output),
         Command::Siem(command) => cresset_siem::commands::run(&new_control_client(config)?, command, output),
         Command::Blocklist(command) => cresset_feeds::commands::run(&new_control_client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&new_control_client(config)?, command, output),
-        Command::Transfer(command) => cresset_transfer::commands::run_transfer_command(&new_control_client(config)?, command, output),
+        Command::Transfer(command) => {
+            cresset_transfer::commands::run_transfer_command(&new_control_client(config)?, command, output)
+        }
         Command::Taxii(command) => cresset_taxii::commands::run(&new_control_client(config)?, command, output),
         Command::Misp(command) => cresset_misp::commands::run(&new_control_client(config)?, command, output),
         Command::Openapi => {
@@ -389,7 +421,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Crl(CrlCommand::Import { file }) => {
             renewal::commands::import_revocation_list(&new_control_client(config)?, file, output)
         }
-        Command::Evidence(arguments) => log::evidence::show_and_save_evidence(&new_control_client(config)?, arguments, output),
+        Command::Evidence(arguments) => {
+            log::evidence::show_and_save_evidence(&new_control_client(config)?, arguments, output)
+        }
         Command::Gate(GateCommand::Open(arguments)) => {
             recovery::commands::approve_signing_override(&new_control_client(config)?, arguments, output)
         }
@@ -397,8 +431,12 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
             recovery::commands::request_next_generation(&new_control_client(config)?, arguments, output)
         }
         Command::Proposals => cresset_proposals::commands::run(&new_control_client(config)?, output),
-        Command::Renew(arguments) => renewal::commands::request_key_renewal(&new_control_client(config)?, arguments, output),
-        Command::Export(arguments) => export::commands::export_audit_bundle(&new_control_client(config)?, arguments, output),
+        Command::Renew(arguments) => {
+            renewal::commands::request_key_renewal(&new_control_client(config)?, arguments, output)
+        }
+        Command::Export(arguments) => {
+            export::commands::export_audit_bundle(&new_control_client(config)?, arguments, output)
+        }
     };
 
     Ok(outcome?)

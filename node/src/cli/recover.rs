@@ -89,7 +89,10 @@ pub(crate) fn recover_hub_or_request_welcome(
 }
 
 /// Reads the recovery file with its supplements, and restores the software keys in them to the data directory.
-fn load_and_restore_recovery_keys(data_dir: &DataDir, arguments: &RecoverArguments) -> Result<recovery::RecoveryFile, NodeError> {
+fn load_and_restore_recovery_keys(
+    data_dir: &DataDir,
+    arguments: &RecoverArguments,
+) -> Result<recovery::RecoveryFile, NodeError> {
     let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
     let mut snapshots = Vec::from_iter(file.software_keys.take());
     for path in &arguments.supplement {
@@ -177,7 +180,11 @@ fn restore_encryption_keys(
 }
 
 /// Installs the roster and certificate of `--welcome`. It is optional if the disk still has a certificate.
-fn install_welcome_bundle(data_dir: &DataDir, keys: &dyn KeyStore, arguments: &RecoverArguments) -> Result<(), NodeError> {
+fn install_welcome_bundle(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    arguments: &RecoverArguments,
+) -> Result<(), NodeError> {
     let needs_welcome = matches!(data_dir.load_certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
         return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };

@@ -105,7 +105,8 @@ impl Bench {
         self.context.accounts.update_account(&id, |account| account.certificate = Some(key)).unwrap();
         let mut tls = TlsInfo::default();
         tls.peer_certificates.push(certificate.der().to_vec());
-        Browser::sign_in(id, self.console.build_router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[]).await
+        Browser::sign_in(id, self.console.build_router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[])
+            .await
     }
 
     /// Creates a publisher's account and signs in through [`super::provider`].

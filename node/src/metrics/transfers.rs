@@ -82,7 +82,10 @@ mod tests {
         (import.target.name, import.totals.objects) = ("north".into(), 5);
         let mut registry = Registry::default();
         let mut text = String::new();
-        register_transfer_metrics(&mut registry, &TransferStatus { incoming: vec![import], ..TransferStatus::default() });
+        register_transfer_metrics(
+            &mut registry,
+            &TransferStatus { incoming: vec![import], ..TransferStatus::default() },
+        );
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
         for line in [
             r#"transfer_objects_total{name="north",direction="in"} 5"#,

@@ -201,8 +201,11 @@ impl FoundingParts {
         }
 
         let missing = planned_steps(plan).into_iter().filter(|key| key.0 == round && !self.steps.contains_key(key));
-        Err(CeremonyError::Missing { what: round.missing_output_phrase(), who: missing.map(|(_, role)| role).collect() }
-            .into())
+        Err(CeremonyError::Missing {
+            what: round.missing_output_phrase(),
+            who: missing.map(|(_, role)| role).collect(),
+        }
+        .into())
     }
 }
 

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::plan::{CeremonyPlan, ISSUING, ROOT};
 use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, digest_after_round};
-use crate::certificate::{verify_issuer_and_validity, parse, public_key};
+use crate::certificate::{parse, public_key, verify_issuer_and_validity};
 use crate::error::CeremonyError;
 
 /// Every officer and the issuing CA have made their keys.
@@ -50,7 +50,9 @@ impl CeremonyKeys {
         }
 
         // The same holds for the CA's step, which must announce a CA key and nothing else.
-        let CeremonyAction::IssuingKey(issuing_key) = issuing_step.decode_checking_role_and_predecessor(ISSUING, &plan_digest)?.act else {
+        let CeremonyAction::IssuingKey(issuing_key) =
+            issuing_step.decode_checking_role_and_predecessor(ISSUING, &plan_digest)?.act
+        else {
             return Err(CeremonyError::Act(ISSUING.to_owned()));
         };
         issuing_step.check_signature(ISSUING, &StepSigner::Authority(issuing_key.clone()))?;
@@ -168,7 +170,9 @@ impl CompletedCeremony {
         let mut signatures = Vec::new();
         for (officer, step) in draft.body.officers.iter().zip(steps) {
             let role = &officer.role;
-            let CeremonyAction::RosterSignature(given) = step.decode_checking_role_and_predecessor(role, &draft.head)?.act else {
+            let CeremonyAction::RosterSignature(given) =
+                step.decode_checking_role_and_predecessor(role, &draft.head)?.act
+            else {
                 return Err(CeremonyError::Act(role.clone()));
             };
             step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;

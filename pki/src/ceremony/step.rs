@@ -106,7 +106,11 @@ impl StepBody {
 
 impl SignedCeremonyStep {
     /// Decodes the body and checks its role and preceding digest. The caller must check the signature.
-    pub(super) fn decode_checking_role_and_predecessor(&self, role: &str, before: &TranscriptDigest) -> Result<StepBody, CeremonyError> {
+    pub(super) fn decode_checking_role_and_predecessor(
+        &self,
+        role: &str,
+        before: &TranscriptDigest,
+    ) -> Result<StepBody, CeremonyError> {
         let body = self.decode_unverified()?;
         if body.role != role {
             return Err(CeremonyError::Role { expected: role.to_owned(), found: body.role });

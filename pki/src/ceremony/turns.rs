@@ -76,7 +76,8 @@ pub(super) fn sign_draft_and_save_id(
             officer::record_and_sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
         sign_as_officer(holder, &StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures)))
     };
-    let path = folder.create_or_verify_own_step(role, CeremonyRound::Signature, || load_officer_signer(holder), make)?;
+    let path =
+        folder.create_or_verify_own_step(role, CeremonyRound::Signature, || load_officer_signer(holder), make)?;
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
     Ok(path)
 }
@@ -94,7 +95,9 @@ fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremony
 }
 
 fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep> {
-    Ok(step.attach_authority_signature(holder.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
+    Ok(step.attach_authority_signature(
+        holder.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?,
+    ))
 }
 
 #[cfg(test)]

@@ -95,7 +95,9 @@ async fn handle_roster_download(
     Path(version): Path<u64>,
     body: Body,
 ) -> Response {
-    let read = move |service: &IssuingService, request: &[u8]| service.authenticate_and_encode_rosters(RosterVersion(version), request);
+    let read = move |service: &IssuingService, request: &[u8]| {
+        service.authenticate_and_encode_rosters(RosterVersion(version), request)
+    };
     server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, read).await
 }
 

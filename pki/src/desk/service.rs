@@ -18,7 +18,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
 use super::rosters::RosterStore;
-use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, public_key};
+use crate::certificate::{CertificateError, not_after, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::crl;
 use crate::error::{PkiError, Result};
@@ -51,8 +51,10 @@ impl IssuingService {
     /// The newest roster, the issuing CA's certificate, and what prevents issuing, as JSON.
     pub(super) fn encode_status(&self) -> Vec<u8> {
         let chain = self.rosters.refresh_and_get_chain();
-        let authority =
-            self.refresh_and_load_authority().inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA")).ok();
+        let authority = self
+            .refresh_and_load_authority()
+            .inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA"))
+            .ok();
         let certificate = authority.as_ref().and_then(|authority| authority.certificate().to_der().ok());
         let digests: Vec<_> = chain.newest().iter().map(|roster| roster.digest().to_string()).collect();
         let status = json!({
@@ -94,7 +96,11 @@ impl IssuingService {
 
     /// The revocation list in DER, re-issued first if it is due.
     pub(super) fn load_or_reissue_crl(&self) -> Result<Vec<u8>> {
-        let list = crl::load_or_reissue(&self.refresh_and_load_authority()?, &self.rosters.refresh_and_get_chain(), clock::now())?;
+        let list = crl::load_or_reissue(
+            &self.refresh_and_load_authority()?,
+            &self.rosters.refresh_and_get_chain(),
+            clock::now(),
+        )?;
         Ok(list.to_der().map_err(CertificateError::from)?)
     }
 
@@ -136,7 +142,10 @@ impl IssuingService {
 
     /// Reads the CA's certificates for each request, so that new ones need no restart.
     fn refresh_and_load_authority(&self) -> Result<IssuingAuthority> {
-        crate::root::certificates::update_after_root_replacement(&self.rosters.refresh_and_get_chain(), &self.ceremony)?;
+        crate::root::certificates::update_after_root_replacement(
+            &self.rosters.refresh_and_get_chain(),
+            &self.ceremony,
+        )?;
         IssuingAuthority::open_with_holder(self.holder.clone(), &self.ceremony)
     }
 }

@@ -25,7 +25,9 @@ type Failure = Box<dyn std::error::Error>;
 /// Sends a message, and returns the hub's unverified response.
 pub(super) fn send_message(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let response = runtime.map_err(Failure::from).and_then(|runtime| runtime.block_on(post_and_read_response(address, account, message)));
+    let response = runtime
+        .map_err(Failure::from)
+        .and_then(|runtime| runtime.block_on(post_and_read_response(address, account, message)));
     response.map_err(|failure| {
         // The outer errors of the HTTP client only repeat the address.
         let mut cause: &dyn std::error::Error = &*failure;
@@ -36,7 +38,11 @@ pub(super) fn send_message(address: &str, account: &HubAccount, message: &Propos
     })
 }
 
-async fn post_and_read_response(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage, Failure> {
+async fn post_and_read_response(
+    address: &str,
+    account: &HubAccount,
+    message: &ProposalMessage,
+) -> Result<ProposalMessage, Failure> {
     let request = build_client(account)?.post(format!("{address}{EXCHANGE_ROUTE}")).bearer_auth(&account.key);
     let mut response = request.header(CONTENT_TYPE, "application/cbor").body(message.to_bytes()).send().await?;
 

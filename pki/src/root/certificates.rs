@@ -8,7 +8,7 @@ use cresset_protocol::membership::root_handover::CaCertificates;
 use x509_cert::der::Encode;
 
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, parse, parse_pem, to_pem};
+use crate::certificate::{CertificateError, not_after, parse, parse_pem, to_pem, verify_issuer_and_validity};
 use crate::error::{PkiError, Result};
 use crate::files;
 use crate::issuing::PEM_BYTES_MAX;

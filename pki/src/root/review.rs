@@ -16,7 +16,7 @@ use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::P384PublicKey;
 
-use crate::certificate::{verify_issuer_and_validity, not_after, parse, public_key};
+use crate::certificate::{not_after, parse, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::report::InspectResult;

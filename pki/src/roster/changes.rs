@@ -69,7 +69,11 @@ pub(super) fn is_group_new_or_changed(old: &RosterBody, group: &GroupEntry) -> b
 }
 
 /// Describes a new entry with all its fields, or a changed entry with the fields that differ from `old_fields`.
-fn describe_entry_change(name: &str, old_fields: Option<Vec<DisplayField>>, new_fields: &[DisplayField]) -> Vec<String> {
+fn describe_entry_change(
+    name: &str,
+    old_fields: Option<Vec<DisplayField>>,
+    new_fields: &[DisplayField],
+) -> Vec<String> {
     let mut lines = vec![format!("{} {name}", if old_fields.is_some() { '~' } else { '+' })];
     match old_fields {
         Some(old_fields) => {

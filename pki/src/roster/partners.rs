@@ -19,7 +19,11 @@ use crate::request::split_pair;
 use crate::{files, membership};
 
 /// Encodes the next version after applying `changes` to the partners.
-pub(super) fn encode_roster_with_partners(chain: &RosterChain, body: &RosterBody, changes: &PartnerChanges) -> Result<Vec<u8>> {
+pub(super) fn encode_roster_with_partners(
+    chain: &RosterChain,
+    body: &RosterBody,
+    changes: &PartnerChanges,
+) -> Result<Vec<u8>> {
     // Undo changes by conflicting rosters. `from_chain` would drop each disputed partner, and so stop its withdrawals.
     let mut partners = Partners::from_roster(&chain.effective()).unwrap_or_default().all().to_vec();
     for name in &changes.remove_partner {

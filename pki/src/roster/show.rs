@@ -17,7 +17,8 @@ use crate::{clock, files, membership};
 
 pub(super) fn show_current_roster(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport> {
     let chain = load_chain(&arguments.chain)?;
-    let folders: Vec<_> = [files::parent_or_current_directory(&arguments.chain.roster)].into_iter().chain(exchange).collect();
+    let folders: Vec<_> =
+        [files::parent_or_current_directory(&arguments.chain.roster)].into_iter().chain(exchange).collect();
     let suspended = SuspendedHubs::load_suspensions(&chain, &arguments.suspension, &folders)?;
     let mut lines = display::describe_current_roster(&chain, &suspended, clock::now());
     if arguments.chain.consortium.is_none() {
@@ -43,7 +44,10 @@ pub(super) fn format_signers(roster: &VerifiedRoster) -> String {
 }
 
 pub(super) fn verify_and_report_chain(arguments: &VerifyArguments) -> Result<CommandReport> {
-    let chain = membership::read_and_verify_chain(&arguments.roster, &membership::parse_or_read_consortium_id(&arguments.consortium)?)?;
+    let chain = membership::read_and_verify_chain(
+        &arguments.roster,
+        &membership::parse_or_read_consortium_id(&arguments.consortium)?,
+    )?;
     let mut lines = Vec::new();
     for roster in chain.iter() {
         lines.push(format!("ok  version {:>4}  {}  {}", roster.version(), roster.digest(), format_signers(roster)));

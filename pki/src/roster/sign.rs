@@ -118,7 +118,11 @@ pub(super) fn print_proposal(body: &RosterBody, digest: RosterDigest, changes: &
 }
 
 /// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
-fn decrypt_groups_if_changed(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<GroupChangeReview>> {
+fn decrypt_groups_if_changed(
+    holder: &Keyholder,
+    prev: &VerifiedRoster,
+    body: &RosterBody,
+) -> Result<Vec<GroupChangeReview>> {
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }

@@ -12,7 +12,7 @@ use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
 use crate::authority::{AuthorityKey, ISSUING_KEY};
 use crate::ceremony::ISSUING;
-use crate::certificate::{not_after, parse, public_key, parse_requested_key};
+use crate::certificate::{not_after, parse, parse_requested_key, public_key};
 use crate::error::{PkiError, Result};
 use crate::issuing::IssuingAuthority;
 use crate::keyholder::Keyholder;

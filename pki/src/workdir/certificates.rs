@@ -19,7 +19,9 @@ use x509_cert::der::{Encode, EncodePem};
 use super::Workdir;
 use super::inbox::Inbox;
 use crate::ceremony::ISSUING_FILE;
-use crate::certificate::{CertificateError, verify_issuer_and_validity, check_request, not_after, parse, parse_pem, public_key};
+use crate::certificate::{
+    CertificateError, check_request, not_after, parse, parse_pem, public_key, verify_issuer_and_validity,
+};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::files;

@@ -165,7 +165,11 @@ fn can_prompt(arguments: &InitArguments) -> bool {
 }
 
 /// Creates the keys of an officer who arrives after the founding, and offers them to the others.
-fn create_and_offer_officer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<String>) -> Result<()> {
+fn create_and_offer_officer_keys(
+    holder: &Keyholder,
+    state: &mut ConsortiumState,
+    done: &mut Vec<String>,
+) -> Result<()> {
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Ok(());
     }

@@ -30,7 +30,11 @@ pub(super) struct OfficerSteps<'a> {
 
 impl OfficerSteps<'_> {
     /// Does nothing unless the holder is an officer. Saves the packet after each signature, so that a later failure cannot lose it.
-    pub(super) fn approve_and_sign_if_officer(mut self, evidence: &[EvidenceDocument], history_days: u16) -> Result<()> {
+    pub(super) fn approve_and_sign_if_officer(
+        mut self,
+        evidence: &[EvidenceDocument],
+        history_days: u16,
+    ) -> Result<()> {
         if !self.is_in_office()? {
             return Ok(());
         }

@@ -170,7 +170,11 @@ impl PendingParts {
         let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
         let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
         if is_listed && is_new && applicant::check_hub_request(bytes, &roster.consortium(), clock::now()).is_ok() {
-            self.admitted.push(AdmittedHubRequest { path: source.path_if_loose_exchange_file(), bytes: bytes.to_vec(), body });
+            self.admitted.push(AdmittedHubRequest {
+                path: source.path_if_loose_exchange_file(),
+                bytes: bytes.to_vec(),
+                body,
+            });
         }
     }
 
@@ -272,7 +276,8 @@ impl PendingParts {
     fn add_signature(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
         let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
         let roster = chain.effective();
-        if self.proposals.iter_mut().any(|open| open.add_signature_if_valid(&signature, &roster)) || source.is_outdated {
+        if self.proposals.iter_mut().any(|open| open.add_signature_if_valid(&signature, &roster)) || source.is_outdated
+        {
             return Ok(());
         }
         Err(PacketError::NoProposal(signature.role.escape_debug().to_string()).into())

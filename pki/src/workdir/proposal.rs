@@ -171,7 +171,10 @@ fn confirm_renewal(domain: &str, digest: &[u8]) -> bool {
 /// Shows each handover to a new root, and returns the first that the officer confirms.
 fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
     for handover in &state.new_root.handovers {
-        eprintln!("The root hands over to a new root\n{}", root::review::describe_ca_keys(&handover.terms.new).join("\n"));
+        eprintln!(
+            "The root hands over to a new root\n{}",
+            root::review::describe_ca_keys(&handover.terms.new).join("\n")
+        );
         if consent::ask_yes_no("Did the holder of the new root read you this key?") {
             return Some(handover.clone());
         }

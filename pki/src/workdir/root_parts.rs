@@ -65,7 +65,12 @@ impl RootReplacement {
     }
 
     /// Verifies an encoded offer or handover, and keeps it unless it is known or its replacement is complete.
-    fn add_valid_offer_or_handover(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
+    fn add_valid_offer_or_handover(
+        &mut self,
+        bytes: &[u8],
+        chain: &RosterChain,
+        known: &KnownCertificates,
+    ) -> Result<()> {
         let roster = chain.effective();
         let handover = parse_handover(bytes);
         let new = match &handover {
@@ -74,7 +79,8 @@ impl RootReplacement {
         };
 
         // Left over from a replacement that is complete.
-        if new.root_digest() == roster.body().root_certificate || is_retired_root_key(chain, &parse_certificate_key(&new.root)?)
+        if new.root_digest() == roster.body().root_certificate
+            || is_retired_root_key(chain, &parse_certificate_key(&new.root)?)
         {
             return Ok(());
         }

@@ -52,7 +52,11 @@ fn find_or_create_offer(
 }
 
 /// Signs the handover to the offer that the holder confirms. Does nothing unless the holder has the current root key.
-pub(super) fn confirm_and_sign_handover(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
+pub(super) fn confirm_and_sign_handover(
+    holder: &Keyholder,
+    state: &mut ConsortiumState,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
     if state.new_root.offers.is_empty() {
         return Ok(());
     }

@@ -22,7 +22,7 @@ use super::pending::PendingParts;
 use super::root_parts::RootReplacement;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, verify_issuer_and_validity, not_after, public_key};
+use crate::certificate::{CertificateError, not_after, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::error::Result;
 use crate::{files, issue, packet};

@@ -103,8 +103,9 @@ impl Archive {
         }
 
         let before = here.compute_frontier_at(first.0);
-        let elsewhere =
-            |branch: &Branch| branch.holds_entries_at(first, entries.clone()) && branch.compute_frontier_at(first.0) == before;
+        let elsewhere = |branch: &Branch| {
+            branch.holds_entries_at(first, entries.clone()) && branch.compute_frontier_at(first.0) == before
+        };
         self.branches.iter().position(elsewhere).map(|at| BranchNo(at as u8))
     }
 

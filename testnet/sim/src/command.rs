@@ -76,7 +76,9 @@ pub fn run_simulation_command(arguments: &SimulateArgs) -> Result<()> {
         _ if arguments.kept => run_regression_seeds(),
         (None, None) => run_one_seed(arguments),
         (Some(_), None) => run_campaign(arguments, arguments.seed.unwrap_or(1), until(0)),
-        (_, Some(minutes)) => run_campaign(arguments, arguments.seed.unwrap_or_else(derive_seed_from_clock), until(minutes)),
+        (_, Some(minutes)) => {
+            run_campaign(arguments, arguments.seed.unwrap_or_else(derive_seed_from_clock), until(minutes))
+        }
     }
 }
 
@@ -121,7 +123,8 @@ fn simulate_with_progress(plan: SimulationPlan, trace_lines: usize, began: Insta
     };
 
     // Start inside the thread pool, so that sequential steps need not wake another thread.
-    let outcome = rayon::scope(|_| World::new(plan).with_parallel_execution().with_trace_line_limit(trace_lines).run(progress));
+    let outcome =
+        rayon::scope(|_| World::new(plan).with_parallel_execution().with_trace_line_limit(trace_lines).run(progress));
     if show_progress {
         eprintln!();
     }
@@ -171,7 +174,11 @@ fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition)
 }
 
 /// Simulates consecutive seeds and sums their statistics, with a progress line on a terminal.
-fn simulate_seeds_and_sum_stats(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<CampaignStats> {
+fn simulate_seeds_and_sum_stats(
+    arguments: &SimulateArgs,
+    first_seed: u64,
+    until: StopCondition,
+) -> Result<CampaignStats> {
     let began = Instant::now();
     let show_progress = std::io::stderr().is_terminal();
     let total = Mutex::new(CampaignStats { hubs: arguments.hubs, first_seed, ..CampaignStats::default() });

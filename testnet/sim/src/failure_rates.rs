@@ -39,11 +39,19 @@ impl FailureRates {
 
     /// How long one synced write takes.
     pub(super) fn sample_disk_write_ms(&self, random: &mut SeededRandom) -> Millis {
-        if random.next_bool_per_mille(self.hangs_per_mille) { random.next_below(HANG_MS) } else { random.next_in_range(1..6) }
+        if random.next_bool_per_mille(self.hangs_per_mille) {
+            random.next_below(HANG_MS)
+        } else {
+            random.next_in_range(1..6)
+        }
     }
 
     /// How long both signatures take.
     pub(super) fn sample_signing_ms(&self, random: &mut SeededRandom) -> Millis {
-        if random.next_bool_per_mille(self.hangs_per_mille) { random.next_below(HANG_MS) } else { random.next_in_range(2..40) }
+        if random.next_bool_per_mille(self.hangs_per_mille) {
+            random.next_below(HANG_MS)
+        } else {
+            random.next_in_range(2..40)
+        }
     }
 }

@@ -39,7 +39,8 @@ impl World {
             let at = self.random.next_below(active);
             let hub = self.pick_hub();
             // Now and then more than one package's worth, so that catching up crosses package boundaries.
-            let most = if self.random.next_bool_per_mille(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
+            let most =
+                if self.random.next_bool_per_mille(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
             let leaves = 1 + self.random.next_below(most);
             let urgent = self.random.next_bool_per_mille(300);
             self.hubs[hub.index()].schedule_event(at, Event::Publish { leaves: leaves as u32, urgent });
@@ -61,7 +62,9 @@ impl World {
             SimIntervention::Leave(hub) => self.take_hub_offline_temporarily(hub),
 
             // A restored hub needs its peers, so a partition waits until it has recovered.
-            SimIntervention::Split(side) if self.refresh_recovery_status() => self.postpone_unless_faults_ended(SimIntervention::Split(side)),
+            SimIntervention::Split(side) if self.refresh_recovery_status() => {
+                self.postpone_unless_faults_ended(SimIntervention::Split(side))
+            }
             SimIntervention::Split(side) => self.start_partition(side),
             SimIntervention::Heal => self.heal_partition(),
 
@@ -288,7 +291,9 @@ impl World {
         if self.hubs[hub.index()].twin.is_none() {
             return;
         }
-        if !self.hubs[hub.index()].is_duplicate_idle_or_blocked() || !self.can_recover_from_peers(hub, answers_needed(self.plan.hubs)) {
+        if !self.hubs[hub.index()].is_duplicate_idle_or_blocked()
+            || !self.can_recover_from_peers(hub, answers_needed(self.plan.hubs))
+        {
             // People wait for a second process to finish, however long it takes.
             return self.schedule_intervention(self.now + RETRY_MS, SimIntervention::EndTwin(hub));
         }

@@ -147,7 +147,11 @@ pub(super) fn build_public_entry(
     binding: Binding,
     random: &mut SeededRandom,
 ) -> Entry {
-    let opening = Opening { r: Blinding::new(random.next_32_bytes()), share: share.to_bytes(), inner_mac: random.next_32_bytes() };
+    let opening = Opening {
+        r: Blinding::new(random.next_32_bytes()),
+        share: share.to_bytes(),
+        inner_mac: random.next_32_bytes(),
+    };
     let kind = share.leaf_kind();
     let flags = LeafFlags::default();
     let commitment = opening.commitment(&CONSORTIUM, &hub.log_id(), kind, flags);

@@ -169,7 +169,8 @@ impl Hub {
             let archive = environment.read_archive(HubNo::from_log_id(log));
             let head = archive.find_released_head(mirror.branch, mirror.head).map(|head| head.signed.clone());
             if mirror.size > 0 {
-                states.insert(*log, MirrorState { frontier: archive.compute_frontier(mirror.branch, mirror.size), head });
+                states
+                    .insert(*log, MirrorState { frontier: archive.compute_frontier(mirror.branch, mirror.size), head });
             }
         }
         states
@@ -214,7 +215,9 @@ impl Hub {
         match event {
             // Timers and devices name the boot that scheduled them, so that events from before a crash can be ignored.
             // The token is the signing device.
-            Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.run_periodic_tasks(environment),
+            Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => {
+                self.run_periodic_tasks(environment)
+            }
             Event::Wake(boot) => self.tick_writer(environment, boot),
             Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
             Event::TokenDone(boot) => self.handle_token_done(environment, boot),
@@ -267,8 +270,11 @@ impl Hub {
     fn publish_random_leaves(&mut self, environment: &SimEnvironment, leaves: u32, urgent: bool) {
         let wall = self.wall_clock();
         let entries = (0..leaves).map(|_| random_private_entry(wall, &mut self.random)).collect();
-        let instance =
-            if self.twin.is_some() && self.random.next_bool_per_mille(500) { WriterInstance::Twin } else { WriterInstance::Node };
+        let instance = if self.twin.is_some() && self.random.next_bool_per_mille(500) {
+            WriterInstance::Twin
+        } else {
+            WriterInstance::Node
+        };
         self.with_writer(environment, instance, |writer, context, actions| {
             writer.append(context, entries, urgent, None, actions)
         });

@@ -112,12 +112,20 @@ impl InvariantChecker {
             return Err(InvariantViolation::Restless { hub, heads: *heads, allowed });
         }
 
-        let honest: Vec<HubNo> = founding::hub_numbers(environment.hubs).filter(|hub| !self.liars.contains(hub)).collect();
+        let honest: Vec<HubNo> =
+            founding::hub_numbers(environment.hubs).filter(|hub| !self.liars.contains(hub)).collect();
         // `find_map_first` makes the reported violation deterministic.
-        honest.into_par_iter().find_map_first(|hub| self.check_bindings_and_acknowledged_leaves(environment, hub).err()).map_or(Ok(()), Err)
+        honest
+            .into_par_iter()
+            .find_map_first(|hub| self.check_bindings_and_acknowledged_leaves(environment, hub).err())
+            .map_or(Ok(()), Err)
     }
 
-    fn check_bindings_and_acknowledged_leaves(&self, environment: &SimEnvironment, hub: HubNo) -> Result<(), InvariantViolation> {
+    fn check_bindings_and_acknowledged_leaves(
+        &self,
+        environment: &SimEnvironment,
+        hub: HubNo,
+    ) -> Result<(), InvariantViolation> {
         let archive = environment.read_archive(hub);
         let mut leaves = BTreeSet::new();
         let mut table = HeadsTable::new();

@@ -21,9 +21,9 @@ use super::heartbeat::HeartbeatLeaf;
 use super::plan::InjectedBug;
 use super::signature::sign_checkpoint;
 use super::writer_effects::{
-    SimWriterAction, SimWriterContext, estimate_announced_size, build_writer_config, compare_and_swap_fence, counts_as_written,
-    drop_queued_heads_leaves, persist_note, read_resume_state, archive_and_report_flush, report_acknowledgement_and_misplacement, sync_disk, to_hub_action,
-    disk_command_to_writer_step,
+    SimWriterAction, SimWriterContext, archive_and_report_flush, build_writer_config, compare_and_swap_fence,
+    counts_as_written, disk_command_to_writer_step, drop_queued_heads_leaves, estimate_announced_size, persist_note,
+    read_resume_state, report_acknowledgement_and_misplacement, sync_disk, to_hub_action,
 };
 
 pub(super) struct LogWriter {
@@ -181,7 +181,9 @@ impl LogWriter {
         }
 
         // Others may see a head as soon as its note is on disk.
-        if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.latest_value().last.clone()) {
+        if let (CrashableCommand::PersistNote, Some((flushed, head))) =
+            (command, context.own.latest_value().last.clone())
+        {
             archive_and_report_flush(context, &flushed, &head, actions);
         }
         ControlFlow::Continue(())

@@ -268,7 +268,8 @@ impl World {
 
         let settles_late = self.stage == SimulationPhase::Settling && next > settled_by;
         if settles_late || next > end {
-            let what = self.describe_first_unconverged_state().unwrap_or_else(|| "converged only after the last check".into());
+            let what =
+                self.describe_first_unconverged_state().unwrap_or_else(|| "converged only after the last check".into());
             return Err(InvariantViolation::Unequal(what));
         }
         Ok(())

@@ -166,7 +166,8 @@ impl FullSizeRun<'_> {
         let period = Duration::from_secs(every);
 
         let (flooder, honest) = self.sites.split_last().context("there are no hubs")?;
-        let mut publishers = vec![self.runtime.spawn(self.traffic.clone().publish_at_rate_until(flooder.clone(), flood.into(), end))];
+        let mut publishers =
+            vec![self.runtime.spawn(self.traffic.clone().publish_at_rate_until(flooder.clone(), flood.into(), end))];
         self.runtime.spawn(self.traffic.clone().record_arrivals_until_dropped(flooder.clone(), Role::Flooder));
         for (site, n) in honest.iter().zip(0..) {
             // Spread the hubs' publishes evenly over the period.
@@ -335,7 +336,10 @@ impl FullSizeRun<'_> {
 
     fn read_resident_mib_per_hub(&self) -> Result<Vec<u64>> {
         let of = |(n, site)| {
-            self.network.pid(n).and_then(figures::read_resident_mib).with_context(|| describe_failure(site, "has ended"))
+            self.network
+                .pid(n)
+                .and_then(figures::read_resident_mib)
+                .with_context(|| describe_failure(site, "has ended"))
         };
         self.sites.iter().enumerate().map(of).collect()
     }

@@ -80,7 +80,8 @@ impl Wan {
 
     /// Cuts the given hosts off from the others. An empty list ends the partition.
     pub(super) fn set_partitioned_hosts(&self, apart: &[usize]) -> Result<()> {
-        let add = apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address_in_host_subnet(*n, 2)));
+        let add =
+            apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address_in_host_subnet(*n, 2)));
         self.run_at_router("nft", &[&format!("flush set ip faults apart{}", add.collect::<String>())]).map(drop)
     }
 
@@ -96,7 +97,8 @@ impl Wan {
     /// Round-trip time between the first and last host, or `None` during a partition.
     pub(super) fn measure_round_trip_ms(&self) -> Option<f64> {
         let mut ping = command_in_namespace(self.hosts.first()?.pid(), &command_killed_with_parent(Path::new("ping")));
-        ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address_in_host_subnet(self.hosts.len() - 1, 2).to_string());
+        ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"])
+            .arg(address_in_host_subnet(self.hosts.len() - 1, 2).to_string());
         let summary = String::from_utf8(run_expecting_exit_codes(&mut ping, &[0]).ok()?.stdout).ok()?;
         summary.rsplit_once(" = ")?.1.split('/').nth(1)?.parse().ok()
     }

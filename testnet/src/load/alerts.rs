@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::{events, compute_percentile_ms};
+use super::{compute_percentile_ms, events};
 use crate::control::ControlConnection;
 use crate::eventually::poll_until_some;
 use crate::hub::Hub;
@@ -51,7 +51,11 @@ pub(crate) struct AlertLatencies {
 }
 
 /// Gives every hub but the first a webhook and a console, before the hubs start.
-pub(super) fn add_webhooks_and_consoles(runtime: &Runtime, topology: &Topology, directory: &Path) -> Result<Vec<Webhook>> {
+pub(super) fn add_webhooks_and_consoles(
+    runtime: &Runtime,
+    topology: &Topology,
+    directory: &Path,
+) -> Result<Vec<Webhook>> {
     let configure = |site: &HubSite| {
         let webhook = runtime.block_on(Webhook::start(directory))?;
         site.add_console()?;
@@ -126,7 +130,9 @@ impl AlertBench<'_> {
             std::thread::sleep(PAUSE);
         }
 
-        let summary = |samples: &mut [Duration]| anyhow::Ok([compute_percentile_ms(samples, 50)?, compute_percentile_ms(samples, 99)?]);
+        let summary = |samples: &mut [Duration]| {
+            anyhow::Ok([compute_percentile_ms(samples, 50)?, compute_percentile_ms(samples, 99)?])
+        };
         Ok(AlertLatencies {
             samples: stored.len(),
             webhook_ms: summary(&mut webhook)?,

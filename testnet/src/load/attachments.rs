@@ -123,7 +123,8 @@ fn measure_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &P
 
 /// Reads by how much the peak memory of a process exceeds `before`.
 fn read_peak_growth_mib(pid: u32, before: Option<u64>) -> Result<u64> {
-    let (peak, before) = figures::read_peak_resident_mib(pid).zip(before).context("cannot read the hub's memory usage")?;
+    let (peak, before) =
+        figures::read_peak_resident_mib(pid).zip(before).context("cannot read the hub's memory usage")?;
     Ok(peak.saturating_sub(before))
 }
 

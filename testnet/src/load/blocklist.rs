@@ -217,7 +217,10 @@ impl DownloadBench<'_> {
     /// Times the withdrawal of an event with one value, until the list lacks it.
     fn time_withdrawal(&mut self, event: usize) -> Result<f64> {
         let began = Instant::now();
-        self.hub.run_cli(&["withdraw", &events::derive_event_uuid(event), "--class", "error", "--reason", "benchmark"], &[0])?;
+        self.hub.run_cli(
+            &["withdraw", &events::derive_event_uuid(event), "--class", "error", "--reason", "benchmark"],
+            &[0],
+        )?;
         self.entries -= 1;
         self.download_and_check_entry_count(TEXT)?;
         Ok(ms_since(began))

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::options::Options;
-use super::{catalogue, events, compute_percentile_ms};
+use super::{catalogue, compute_percentile_ms, events};
 use crate::browser::{Browser, Request, build_get_request};
 use crate::hub::Hub;
 use crate::misp::client::Client;
@@ -163,7 +163,9 @@ pub(super) fn benchmark_console_pages(
         catalogue::import_and_measure_memory(hub, network.pid(HUB), &options.catalogue)
     })?;
     story.run_step(&format!("Publish {event_count} events"), || {
-        runtime.block_on(events::publish_in_batches(hub.site, 0..event_count, |n| events::build_related_event(n, attributes)))
+        runtime.block_on(events::publish_in_batches(hub.site, 0..event_count, |n| {
+            events::build_related_event(n, attributes)
+        }))
     })?;
 
     let results = time_pages_of_filled_hub(story, runtime, &network, event_count, attributes)?;
@@ -191,15 +193,18 @@ pub(super) fn time_pages_of_filled_hub(
     let hub = network.hub(HUB);
     let began = Instant::now();
     accounts::add_staff(hub)?;
-    let browser =
-        story.run_step("Sign in and wait for the statistics", || runtime.block_on(prepare_session_and_await_statistics(hub)))?;
+    let browser = story.run_step("Sign in and wait for the statistics", || {
+        runtime.block_on(prepare_session_and_await_statistics(hub))
+    })?;
     let first_count_s = began.elapsed().as_secs_f64();
     let client = Client::create_account(&hub, "analyst", "--kind person")?;
     let analysis =
         story.run_step("Search, relate and report", || runtime.block_on(time_analysis_requests(&client, held)))?;
     let mut pages = story.run_step("Ask for every page", || runtime.block_on(time_pages(&browser, held)))?;
     pages.push(
-        story.run_step("Watch actors", || runtime.block_on(fill_and_time_watched_inbox(hub, &browser, held, attributes)))?,
+        story.run_step("Watch actors", || {
+            runtime.block_on(fill_and_time_watched_inbox(hub, &browser, held, attributes))
+        })?,
     );
     let resident_mib = network.pid(HUB).and_then(figures::read_resident_mib);
     Ok(ConsoleBenchResults { events: held, pages, analysis, first_count_s, resident_mib, catalogue_mib: None })
@@ -209,7 +214,11 @@ async fn prepare_session_and_await_statistics(hub: Hub<'_>) -> Result<Browser> {
     let browser = Browser::sign_in(hub).await?;
     let began = Instant::now();
     for number in 0..WITHDRAWN {
-        let form = vec![("object", events::derive_event_uuid(number)), ("class", "error".into()), ("reason", "benchmark".into())];
+        let form = vec![
+            ("object", events::derive_event_uuid(number)),
+            ("class", "error".into()),
+            ("reason", "benchmark".into()),
+        ];
         browser.fetch_page(("/withdrawals".to_owned(), form)).await?;
     }
     while !browser.fetch_page(build_get_request("/")).await?.contains(COUNTED) {
@@ -262,7 +271,11 @@ async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
     for ((name, request, expected), link) in direct.chain(LINKED.map(|(page, link)| (page, Some(link)))) {
         let mut requests = Vec::new();
         for request in (0..ROUNDS).map(|round| request(round, held)) {
-            requests.push(if let Some(link) = link { browser.fetch_page_and_find_link(request, link).await? } else { request });
+            requests.push(if let Some(link) = link {
+                browser.fetch_page_and_find_link(request, link).await?
+            } else {
+                request
+            });
         }
         let open = async |round: usize| {
             let html = browser.fetch_page(requests[round].clone()).await?;
@@ -275,7 +288,12 @@ async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
 }
 
 /// Times the inbox of a person whose watched actors all have new reports.
-async fn fill_and_time_watched_inbox(hub: Hub<'_>, browser: &Browser, held: usize, attributes: usize) -> Result<Timing> {
+async fn fill_and_time_watched_inbox(
+    hub: Hub<'_>,
+    browser: &Browser,
+    held: usize,
+    attributes: usize,
+) -> Result<Timing> {
     for actor in (0..WATCHED).map(|number| events::actor_name(number * events::CLUSTER)) {
         browser.fetch_page(("/search/saved".to_owned(), vec![("topics", format!("actor:{actor}"))])).await?;
     }

@@ -35,7 +35,8 @@ pub(super) fn build_event(number: usize, attributes: usize, tag: Option<&str>) -
 pub(super) fn build_related_event(number: usize, attributes: usize) -> String {
     let actor = format!(r#"misp-galaxy:threat-actor=\"{}\""#, actor_name(number));
     let technique = format!(r#"misp-galaxy:mitre-attack-pattern=\"Technique - T15{}6\""#, number % 10);
-    let event = build_event_with_texts(number, attributes, &format_event_title(number), "landing page", &[&actor, &technique]);
+    let event =
+        build_event_with_texts(number, attributes, &format_event_title(number), "landing page", &[&actor, &technique]);
     // The situation page and the report count only what is dated in their period.
     let event = event.replacen("2023-11-14", &jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(), 1);
     let sample = format!(
@@ -119,7 +120,11 @@ fn derive_uuid_and_name(event: usize, element: usize) -> (String, String) {
 }
 
 /// Publishes `make(n)` for each number, several documents at a time, and waits until all are signed.
-pub(super) async fn publish_in_batches(site: &HubSite, numbers: Range<usize>, make: impl Fn(usize) -> String) -> Result<()> {
+pub(super) async fn publish_in_batches(
+    site: &HubSite,
+    numbers: Range<usize>,
+    make: impl Fn(usize) -> String,
+) -> Result<()> {
     let numbers = &numbers;
     let make = &make;
     let connection = |lane: usize| async move {

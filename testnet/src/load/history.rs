@@ -81,7 +81,8 @@ fn measure_live_delivery(runtime: &Runtime, topology: &Topology, count: usize) -
 
 /// Reads the peak memory of origin, member and newcomer.
 fn read_peak_mib(network: &Network<'_>) -> Result<[u64; 3]> {
-    let peak = |hub| network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the memory of a hub");
+    let peak =
+        |hub| network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the memory of a hub");
     Ok([peak(ORIGIN)?, peak(MEMBER)?, peak(NEWCOMER)?])
 }
 

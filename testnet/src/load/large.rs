@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{events, compute_percentile_ms};
+use super::{compute_percentile_ms, events};
 use crate::misp::client::Client;
 
 const ROUNDS: usize = 3;

@@ -33,7 +33,12 @@ pub(crate) struct Latency {
 }
 
 /// Publishes `count` urgent objects one by one, and times the acknowledgement and the arrival at every other hub.
-pub(crate) fn measure_urgent_publish_latency(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Latency> {
+pub(crate) fn measure_urgent_publish_latency(
+    runtime: &Runtime,
+    network: &Network<'_>,
+    publisher: usize,
+    count: usize,
+) -> Result<Latency> {
     runtime.block_on(async {
         let mut receivers = connect_to_receivers(network, publisher).await?;
         let site = network.hub(publisher).site;

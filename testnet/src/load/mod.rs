@@ -221,7 +221,8 @@ fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResul
     let BenchContext { story, programs, directory, options, .. } = *context;
     let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
-    let measure = || constituents::benchmark_import_and_matching(&mut network, (PUBLISHER, AWAY), options.constituents.into());
+    let measure =
+        || constituents::benchmark_import_and_matching(&mut network, (PUBLISHER, AWAY), options.constituents.into());
     figures.constituents = Some(story.run_step("Import constituents, and match events against them", measure)?);
     network.stop_all()
 }
@@ -250,7 +251,8 @@ fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResult
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
     founding::found_consortium(story, programs, &topology, None)?;
-    let webhook = alerts::add_webhooks_and_consoles(runtime, &topology, directory)?.pop().context("there is no receiver")?;
+    let webhook =
+        alerts::add_webhooks_and_consoles(runtime, &topology, directory)?.pop().context("there is no receiver")?;
     let mut network = Network::start_connected(programs, &topology)?;
     let load = (options.mib, options.urgent);
     let measure = || attachments::benchmark_attachment_sharing(runtime, &mut network, webhook, directory, load);
@@ -322,8 +324,9 @@ fn measure_writes(
     // The latency of single objects.
     if options.is_selected(BenchmarkKind::Urgent) {
         let title = format!("Publish {} urgent objects one by one", options.urgent);
-        figures.latency =
-            Some(story.run_step(&title, || latency::measure_urgent_publish_latency(runtime, network, PUBLISHER, options.urgent))?);
+        figures.latency = Some(story.run_step(&title, || {
+            latency::measure_urgent_publish_latency(runtime, network, PUBLISHER, options.urgent)
+        })?);
     }
 
     // The API that analysts' MISP tools call.

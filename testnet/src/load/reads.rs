@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::{events, compute_percentile_ms};
+use super::{compute_percentile_ms, events};
 use crate::figures;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -166,7 +166,8 @@ fn time_restart_and_searches(
 
     let searches = SEARCHES.iter().map(|search| runtime.block_on(time_search(client, search, held)));
     let searches = searches.collect::<Result<_>>()?;
-    let peak_mib = network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory")?;
+    let peak_mib =
+        network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory")?;
     let code_mib = network.pid(hub).and_then(figures::read_file_mapped_mib).context("cannot read the hub's memory")?;
     Ok(SearchBenchResults { events: held, searches, start_s, stop_s, peak_mib, code_mib })
 }

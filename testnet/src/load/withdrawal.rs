@@ -28,7 +28,10 @@ pub(crate) struct WithdrawalBenchResults {
 }
 
 /// Publishes and withdraws `count` objects at the first hub, and times how long each takes to reach all others.
-pub(super) async fn measure_publish_and_withdrawal_latency(network: &Network<'_>, count: usize) -> Result<WithdrawalBenchResults> {
+pub(super) async fn measure_publish_and_withdrawal_latency(
+    network: &Network<'_>,
+    count: usize,
+) -> Result<WithdrawalBenchResults> {
     let mut others = try_join_all(network.hubs().skip(1).map(|hub| ControlConnection::connect(hub.site))).await?;
     let mut owner = ControlConnection::connect(network.hub(0).site).await?;
 

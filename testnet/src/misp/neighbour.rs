@@ -68,7 +68,8 @@ pub(super) async fn pull_events_and_sightings(
     remote: &MispSyncPeer,
     etag: &mut String,
 ) -> Result<()> {
-    let answer = remote.send_request(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
+    let answer =
+        remote.send_request(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
     if answer.status() == StatusCode::NOT_MODIFIED {
         return Ok(());
     }
@@ -90,7 +91,8 @@ pub(super) async fn pull_events_and_sightings(
 
 async fn pull_event(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
     let path = format!("events/view/{uuid}/{PULLED}");
-    let mut document: Value = remote.send_request(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
+    let mut document: Value =
+        remote.send_request(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
 
     let event = document["Event"].take();
     let visible = if remote.is_hub { Some(event) } else { remove_private_elements(event) };
@@ -126,7 +128,8 @@ pub(super) async fn push_wanted_events(own: &MockMispServer, remote: &MispSyncPe
             event["EventReport"] = json!([]);
         }
         let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
-        let has = remote.send_request(Method::HEAD, &format!("events/view/{uuid}"), "", None).await?.status().is_success();
+        let has =
+            remote.send_request(Method::HEAD, &format!("events/view/{uuid}"), "", None).await?.status().is_success();
         let path = if has { format!("events/edit/{uuid}/metadata:1") } else { "events/add/metadata:1".to_owned() };
         let answer = remote.send_request(Method::POST, &path, "", Some(json!({ "Event": event }))).await?;
         ensure!(answer.status() != StatusCode::BAD_REQUEST, "the neighbour cannot read an event");

@@ -133,7 +133,8 @@ async fn handle_filter_events(
     Json(offers): Json<Vec<Value>>,
 ) -> Json<Vec<Value>> {
     let shelf = misp.lock_store();
-    let is_wanted = |event: &Value| shelf.accepts_version(event["uuid"].as_str().unwrap_or_default(), parse_saved_timestamp(event));
+    let is_wanted =
+        |event: &Value| shelf.accepts_version(event["uuid"].as_str().unwrap_or_default(), parse_saved_timestamp(event));
     Json(
         offers
             .into_iter()

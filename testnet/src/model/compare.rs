@@ -58,14 +58,20 @@ pub(super) fn find_output_differences(
     Ok(faults.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
 
-fn compare_view_with_model(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, view: View) -> Result<Vec<Fault>> {
+fn compare_view_with_model(
+    hubs: &Hubs<'_>,
+    model: &Model,
+    uuids: &BTreeMap<u32, Uuids>,
+    view: View,
+) -> Result<Vec<Fault>> {
     let shown = view.read_markers(hubs, model, uuids)?;
     let place = format!("{} for {} at {}", to_word(&view.output), to_word(&view.account), to_word(&view.member));
 
     let mut faults = Vec::new();
     for state in model.objects.values() {
         for (marker, content) in state.markers() {
-            let expected = view.to_model_reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
+            let expected =
+                view.to_model_reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
             let (kind, verb) = match (expected, shown.contains(&marker)) {
                 (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
                 (Some(Visibility::Must), false) if view.output.must_show_all(content) => (FaultKind::Loss, "lacks"),

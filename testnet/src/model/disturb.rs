@@ -138,7 +138,10 @@ fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
 
     let request = hub.site.directory.join(format!("renewal-{}", officers.version));
     hub.request_key_renewal("log,encryption", &request)?;
-    std::fs::rename(hub.site.directory.join("recovery.supplement"), build_supplement_path(hubs, member, officers.version))?;
+    std::fs::rename(
+        hub.site.directory.join("recovery.supplement"),
+        build_supplement_path(hubs, member, officers.version),
+    )?;
 
     let roster = founding::add_renewed_keys(
         officers.programs,

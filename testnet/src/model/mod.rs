@@ -164,7 +164,12 @@ fn generate_random_sequences(seed: u64, disturbances: &[Disturbance], wanted_ste
 }
 
 /// Keeps the files of a sequence that fails.
-fn run_sequence_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, options: &ModelOptions) -> Result<()> {
+fn run_sequence_and_report(
+    directory: &Path,
+    platform: &Platform,
+    sequence: &Sequence,
+    options: &ModelOptions,
+) -> Result<()> {
     let Sequence { name, steps } = sequence;
     let began = Instant::now();
     let findings = sequence::run(&directory.join(name), platform, steps)?;

@@ -204,7 +204,8 @@ impl View {
             next: Option<String>,
         }
 
-        let collections: Value = serde_json::from_str(&self.fetch_response_text(hubs, client, "taxii2/cti/collections/", None)?)?;
+        let collections: Value =
+            serde_json::from_str(&self.fetch_response_text(hubs, client, "taxii2/cti/collections/", None)?)?;
         let Some(id) = collections["collections"][0]["id"].as_str() else { return Ok(String::new()) };
 
         let first_page = format!("taxii2/cti/collections/{id}/objects/?match[version]=all");
@@ -219,7 +220,13 @@ impl View {
     }
 
     /// What is hidden from the account reads as an empty JSON object.
-    fn fetch_response_text(self, hubs: &Hubs<'_>, client: &Client, target: &str, body: Option<Value>) -> Result<String> {
+    fn fetch_response_text(
+        self,
+        hubs: &Hubs<'_>,
+        client: &Client,
+        target: &str,
+        body: Option<Value>,
+    ) -> Result<String> {
         let request = match body {
             Some(body) => client.build_authenticated_request(Method::POST, target).body(body.to_string()),
             None => client.build_authenticated_request(Method::GET, target),

@@ -173,7 +173,8 @@ impl Performer<'_> {
         let description = format!("Who runs {} now?", name.to_domain());
         let case =
             json!({ "title": "Joint work", "description": description, "label": "green", "to": [to_word(&partner)] });
-        let uuid = read_text_at_pointer(&self.hubs.post_to_control_socket(Member::At, "/v1/cases", case)?, "/objects/0/uuid")?;
+        let uuid =
+            read_text_at_pointer(&self.hubs.post_to_control_socket(Member::At, "/v1/cases", case)?, "/objects/0/uuid")?;
 
         self.hubs.get_from_control_socket(partner, &format!("/v1/objects/{uuid}?wait_s=120"))?;
         self.hubs.post_to_control_socket(partner, "/v1/notes", json!({ "about": uuid, "text": first_entry }))?;

@@ -226,7 +226,10 @@ impl Run<'_> {
 
         // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
         let loses_records = steps.contains(&Step::Begin(Disturbance::RestoreOriginEarly));
-        compare::export_and_audit_bundles(&self.hubs, if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
+        compare::export_and_audit_bundles(
+            &self.hubs,
+            if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED },
+        )?;
 
         // An expiry shows only then, and nothing else may change.
         self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])

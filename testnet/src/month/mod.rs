@@ -67,7 +67,12 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
 }
 
 /// Leaves every hub with a contribution and other tasks that wait for its operator.
-fn fill_operator_queues(runtime: &Runtime, hubs: &[Hub<'_>], random: &mut SeededRandom, clock: &ShiftedClock) -> Result<()> {
+fn fill_operator_queues(
+    runtime: &Runtime,
+    hubs: &[Hub<'_>],
+    random: &mut SeededRandom,
+    clock: &ShiftedClock,
+) -> Result<()> {
     for hub in hubs {
         let mut author = DemoDataGenerator { random, country: &hub.site.name, day: DAYS, now: clock.now()? };
         submit_contribution(runtime, hub, &mut author)?;

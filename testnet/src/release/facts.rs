@@ -68,8 +68,9 @@ pub(super) fn parse_subcommands(help: &str) -> Vec<&str> {
     // Commands are grouped under any heading but these.
     let is_other = |heading: &str| ["Arguments:", "Example:", "Examples:"].contains(&heading);
     let headings = help.lines().filter(|line| line.ends_with(':') && !line.starts_with(' ') && !is_other(line));
-    let names =
-        headings.flat_map(|heading| list_section_entries(help, heading)).filter_map(|entry| entry.split_whitespace().next());
+    let names = headings
+        .flat_map(|heading| list_section_entries(help, heading))
+        .filter_map(|entry| entry.split_whitespace().next());
     names.filter(|name| *name != "help" && !name.starts_with('-')).collect()
 }
 

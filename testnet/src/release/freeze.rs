@@ -57,7 +57,12 @@ const LEFT_OUT: [&str; 7] =
 ///
 /// Starts three hubs in `root`, plays the scripted calls in the directory `recipe` against them, and packs their
 /// files.
-pub(super) fn generate_release_data_archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
+pub(super) fn generate_release_data_archive(
+    programs: &Programs,
+    recipe: &Path,
+    release: &Path,
+    root: &Path,
+) -> Result<()> {
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
 
@@ -219,7 +224,8 @@ fn end_slot_and_export_bundles(
 ) -> Result<u64> {
     let published = network.hub(AUSTRIA).fetch_status()?.size;
     clock.set_to(clock.now()? + SLOT_SECONDS)?;
-    network.wait_for(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.fetch_status()?.backed_up >= published).then_some(())))?;
+    network
+        .wait_for(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.fetch_status()?.backed_up >= published).then_some(())))?;
 
     let until = clock.now()?.unsigned_abs();
     let partner = root.join(bridge::PARTNER_ROSTER);

@@ -19,7 +19,8 @@ const CONVERTED_TYPE: i64 = 6;
 /// The columns that all files of a table have, with Parquet's numbers for their types, and the rows of the `pinned` tables.
 pub(super) fn collect_facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
     let mut tables: BTreeMap<String, (Facts, i64)> = BTreeMap::new();
-    for file in list_files_recursively(lake)?.iter().filter(|file| file.extension().is_some_and(|end| end == "parquet")) {
+    for file in list_files_recursively(lake)?.iter().filter(|file| file.extension().is_some_and(|end| end == "parquet"))
+    {
         let table = file.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
         let footer =
             parse_footer(&std::fs::read(file)?).with_context(|| format!("`{}` is not Parquet", file.display()))?;

@@ -68,9 +68,11 @@ pub(crate) enum ReleaseCommand {
 /// Runs a command; `scratch` is a directory that does not exist yet.
 pub(crate) fn run_release_command(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
     match command {
-        ReleaseCommand::Freeze { release, programs } => {
-            freeze_archive_and_transcripts(&Programs::from_directory(programs)?, &std::path::absolute(release)?, scratch)
-        }
+        ReleaseCommand::Freeze { release, programs } => freeze_archive_and_transcripts(
+            &Programs::from_directory(programs)?,
+            &std::path::absolute(release)?,
+            scratch,
+        ),
         ReleaseCommand::Check { release, only, killed } => {
             check_release(&std::path::absolute(release)?, only.as_deref(), *killed, scratch)
         }

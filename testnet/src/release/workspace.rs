@@ -139,7 +139,8 @@ impl Workspace {
 
     /// A fresh copy of a release, with its first hub and the servers that this hub's connectors call.
     pub(super) fn unpack(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
-        let UnpackedRelease { topology, programs, frozen } = UnpackedRelease::unpack_and_configure(programs, release, root)?;
+        let UnpackedRelease { topology, programs, frozen } =
+            UnpackedRelease::unpack_and_configure(programs, release, root)?;
         let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
         let has_connectors = root.join(partners::CONNECTORS).exists();
         let partners =

@@ -72,16 +72,21 @@ fn publish_recording_and_check_manifest(network: &mut Network<'_>, recording: &S
 }
 
 /// Follows the published recording from its first fetch to its withdrawal.
-fn run_fetch_and_withdrawal_steps(story: &StepReporter, programs: &Programs, scenario: &mut AttachmentScenario<'_>) -> Result<()> {
+fn run_fetch_and_withdrawal_steps(
+    story: &StepReporter,
+    programs: &Programs,
+    scenario: &mut AttachmentScenario<'_>,
+) -> Result<()> {
     story.run_step("Austria is killed while Estonia fetches it", || scenario.test_transfer_survives_kill(ORIGIN))?;
     story.run_step("Estonia saves it, beginning with a part from an earlier attempt", || {
         scenario.test_resumed_save_and_drop()
     })?;
-    story
-        .run_step("Estonia is killed while it fetches it again", || scenario.test_transfer_survives_kill(RECEIVER))?;
+    story.run_step("Estonia is killed while it fetches it again", || scenario.test_transfer_survives_kill(RECEIVER))?;
     story.run_step("curl resumes a download", || scenario.test_curl_resumes_download())?;
 
-    story.run_step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_attachment_has_not_leaked())?;
+    story.run_step("Luxembourg gets nothing, and no hub keeps plaintext", || {
+        scenario.check_attachment_has_not_leaked()
+    })?;
     story.run_step("The auditor sees the fetch", || scenario.test_audit_shows_fetch(programs))?;
     story.run_step("Both make a backup, and Austria withdraws it", || scenario.test_withdrawal_deletes_content())?;
     story.run_step("A tus client resumes an upload after Austria is killed", || scenario.test_tus_resumes_upload())?;

@@ -41,14 +41,16 @@ pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
     story.run_step("A delayed publish survives a restart and is cancelled", || {
         test_cancelling_delayed_publish(&mut network, directory)
     })?;
-    story
-        .run_step("Luxembourg releases one event and drops another", || test_review_release_and_drop(&mut network, directory))?;
+    story.run_step("Luxembourg releases one event and drops another", || {
+        test_review_release_and_drop(&mut network, directory)
+    })?;
     story.run_step("An approved plan is published unchanged or not at all", || {
         test_plan_approval_and_publishing(network.hub(AUSTRIA), directory)
     })?;
     story.run_step("An unlabelled event gets its label", || test_labelling_of_held_event(&mut network, directory))?;
-    story
-        .run_step("Luxembourg leaves, and its disk holds no title or value", || test_leaving_removes_received_events(&network, directory))?;
+    story.run_step("Luxembourg leaves, and its disk holds no title or value", || {
+        test_leaving_removes_received_events(&network, directory)
+    })?;
     network.stop_all()
 }
 

@@ -70,7 +70,12 @@ pub(crate) fn run_early_warning_scenario(directory: &Path) -> Result<()> {
 }
 
 /// Gives Austria channels that announce alerts, and Estonia one that announces overdue acknowledgements.
-fn add_notification_channels(topology: &Topology, mail: &SmtpServer, chat: &Webhook, sender_chat: &Webhook) -> Result<()> {
+fn add_notification_channels(
+    topology: &Topology,
+    mail: &SmtpServer,
+    chat: &Webhook,
+    sender_chat: &Webhook,
+) -> Result<()> {
     let server = mail.format_notification_config();
     let austria = &topology.hubs[AUSTRIA];
     austria.add_notification_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
@@ -90,8 +95,9 @@ fn run_alert_steps(scenario: &mut EarlyWarningScenario<'_>, programs: &Programs,
     story.run_step("Austria tests its channels, and Luxembourg states its duty contact", || {
         scenario.test_channels_and_publish_contact()
     })?;
-    story
-        .run_step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.send_alert_and_check_notifications())?;
+    story.run_step("Estonia sends an alert; Austria is notified by mail and chat", || {
+        scenario.send_alert_and_check_notifications()
+    })?;
     story.run_step("Austria acknowledges, and Estonia sees it", || scenario.acknowledge_alert_and_await_receipt())?;
     story.run_step("Luxembourg does not: Estonia is told whom to call", || scenario.check_escalation())?;
 

@@ -32,7 +32,9 @@ pub(crate) fn run_file_publishing_scenario(directory: &Path) -> Result<()> {
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = Network::start_connected(&programs, &topology)?;
 
-    story.run_step("A feed folder goes out whole or not at all", || test_folder_publishes_atomically(&mut network, directory))?;
+    story.run_step("A feed folder goes out whole or not at all", || {
+        test_folder_publishes_atomically(&mut network, directory)
+    })?;
     story.run_step("The suggested command releases an unlabelled event", || {
         test_suggested_label_releases_event(&mut network, directory)
     })?;

@@ -56,7 +56,8 @@ pub(crate) fn run_firewall_scenario(directory: &Path) -> Result<()> {
     })?;
 
     // TLP:RED needs a session between the two hubs themselves, so the alert must wait while there is no carrier.
-    let alert = story.run_step("A TLP:RED alert for Luxembourg has no path", || send_alert_and_check_queued(&mut network))?;
+    let alert =
+        story.run_step("A TLP:RED alert for Luxembourg has no path", || send_alert_and_check_queued(&mut network))?;
 
     story.run_step("The officers make Estonia a carrier, and the alert arrives", || {
         // The role is granted in version 2 of the member list (roster).
@@ -93,8 +94,12 @@ fn test_carrier_delivers_queued_alert(network: &mut Network<'_>, roster: &Path, 
 
 /// Sends an event, an attachment and an alert through the carrier.
 fn send_data_through_carrier(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    story.run_step("A TLP:RED event reaches Luxembourg alone", || test_event_delivery_through_carrier(network, directory))?;
-    story.run_step("Luxembourg fetches an attachment from Austria", || test_attachment_fetch_through_carrier(network, directory))?;
+    story.run_step("A TLP:RED event reaches Luxembourg alone", || {
+        test_event_delivery_through_carrier(network, directory)
+    })?;
+    story.run_step("Luxembourg fetches an attachment from Austria", || {
+        test_attachment_fetch_through_carrier(network, directory)
+    })?;
     story.run_step("An alert that is sent while the carrier is down arrives after its restart", || {
         network.kill_hub(CARRIER)?;
         let alert = send_alert(network)?;
@@ -113,8 +118,9 @@ fn test_proxy_authentication_and_rules(network: &mut Network<'_>, credentials: &
     std::fs::write(credentials, "hub:secret\n")?;
     await_and_count_log_message(austria, "access denied (403)")?;
     await_and_count_log_message(austria, "the issuing service works again")?;
-    network
-        .wait_for(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.fetch_status()?.gate == "open").then_some(())))
+    network.wait_for(AUSTRIA, "Austria to open its log", DEADLINE, |hub| {
+        Ok((hub.fetch_status()?.gate == "open").then_some(()))
+    })
 }
 
 /// Sends an alert that cannot reach Luxembourg, checks that Austria says why, and returns the alert's id.

@@ -49,7 +49,8 @@ pub(crate) fn run_introductory_demo(directory: &Path, seed: u64) -> Result<()> {
 
     // Create the keys and the signed member list, with one sharing group. `story` prints each step as it runs.
     let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
-    let mut network = story.run_step("Start the three hubs", || start_hubs_and_print_status(&story, &programs, &topology))?;
+    let mut network =
+        story.run_step("Start the three hubs", || start_hubs_and_print_status(&story, &programs, &topology))?;
     story.run_step("A TLS client without post-quantum key exchange tries to connect", || {
         check_classical_tls_is_refused(&story, &network)
     })?;
@@ -84,7 +85,11 @@ fn report_path(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
 }
 
-fn start_hubs_and_print_status<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_hubs_and_print_status<'a>(
+    story: &StepReporter,
+    programs: &'a Programs,
+    topology: &'a Topology,
+) -> Result<Network<'a>> {
     let network = Network::start_connected(programs, topology)?;
 
     let mut rows = Vec::new();
@@ -128,7 +133,9 @@ impl FirstLightDemo<'_, '_> {
 
         // The sample event has parts with different sharing restrictions, so the hubs get different parts of it.
         let event = fixture::write_beacon(self.directory, self.group()?)?;
-        self.run_step("Austria previews what each hub would receive (dry run)", |demo| demo.preview_publish_with_dry_run(&event))?;
+        self.run_step("Austria previews what each hub would receive (dry run)", |demo| {
+            demo.preview_publish_with_dry_run(&event)
+        })?;
         self.run_step("Austria publishes the event", |demo| demo.publish_and_check_delivery(&event, &mut summary))?;
 
         self.run_step("Austria shares a STIX bundle and a CSAF advisory", |demo| {
@@ -142,13 +149,12 @@ impl FirstLightDemo<'_, '_> {
         self.run_step("Luxembourg is offline while Austria publishes an update", |demo| {
             demo.test_catch_up_after_outage(&mut summary)
         })?;
-        self.run_step("Austria is killed (kill -9) while it publishes", |demo| {
-            demo.test_crash_recovery(&mut summary)
-        })?;
+        self.run_step("Austria is killed (kill -9) while it publishes", |demo| demo.test_crash_recovery(&mut summary))?;
 
         // The hubs are stopped before the audit, to show that it needs only their exports.
-        let bundles =
-            self.run_step("Each hub exports its log for its auditor", |demo| demo.await_confirmation_and_export_bundles(&mut summary))?;
+        let bundles = self.run_step("Each hub exports its log for its auditor", |demo| {
+            demo.await_confirmation_and_export_bundles(&mut summary)
+        })?;
         summary.sign_ms = figures::read_last_signing_ms(self.network.hub(ESTONIA).site)?;
         self.network.stop_all()?;
         self.run_step("An auditor verifies all three logs offline", |demo| {

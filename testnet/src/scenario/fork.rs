@@ -51,13 +51,14 @@ pub(crate) fn run_fork_scenario(directory: &Path, hubs: usize) -> Result<()> {
     story.run_step("Austria opens its log; then somebody copies its machine", || {
         open_log_and_clone_hub(&programs, &mut topology)
     })?;
-    let mut network =
-        story.run_step("Each half runs, with an Austria of its own", || start_partitioned_network(&programs, &topology))?;
+    let mut network = story
+        .run_step("Each half runs, with an Austria of its own", || start_partitioned_network(&programs, &topology))?;
     story.run_step("Both Austrias publish", || publish_at_hub_and_twin(&story, &mut network, directory))?;
 
     // Once one hub sees both histories, their two signatures are the evidence. Then check the recovery.
-    let evidence = story
-        .run_step("Luxembourg connects the halves", || connect_halves_and_await_evidence(&story, &programs, &topology, &mut network))?;
+    let evidence = story.run_step("Luxembourg connects the halves", || {
+        connect_halves_and_await_evidence(&story, &programs, &topology, &mut network)
+    })?;
     story.run_step("Anybody can verify the proof", || {
         export_and_verify_evidence(&story, &programs, &topology, &network, &founded)
     })?;
@@ -180,7 +181,11 @@ fn move_luxembourg_south(programs: &Programs, topology: &Topology, network: &mut
 }
 
 /// Reads from the service logs how long the last honest hub took to have the proof.
-fn measure_slowest_fork_detection(topology: &Topology, network: &Network<'_>, restarted: Timestamp) -> Result<Duration> {
+fn measure_slowest_fork_detection(
+    topology: &Topology,
+    network: &Network<'_>,
+    restarted: Timestamp,
+) -> Result<Duration> {
     // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
     let connected_at = find_log_time(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
     let mut slowest = Duration::ZERO;

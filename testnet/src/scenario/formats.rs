@@ -33,8 +33,11 @@ pub(crate) fn run_formats_scenario(directory: &Path) -> Result<()> {
     story.run_step("Their TLP:RED parts never reach the other hub", || {
         canary::check_no_leak(&story, &network, &uuids)
     })?;
-    story.run_step("Any other file comes out byte for byte", || test_opaque_file_round_trip(&mut network, directory))?;
-    story.run_step("The test corpus is delivered intact", || corpus::publish_corpus_and_check_delivery(&story, &mut network))?;
+    story
+        .run_step("Any other file comes out byte for byte", || test_opaque_file_round_trip(&mut network, directory))?;
+    story.run_step("The test corpus is delivered intact", || {
+        corpus::publish_corpus_and_check_delivery(&story, &mut network)
+    })?;
     if let Some(python) = std::env::var_os(rule_tools::PYTHON) {
         story.run_step("YARA-X and pySigma load the rule sets", || {
             rule_tools::test_rule_sets_load(&story, &network, &python, directory)

@@ -127,7 +127,12 @@ fn test_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'
 }
 
 /// Publishes a new event, and checks that it is the first that the webhook hears of.
-fn test_only_new_event_notifies(origin: Hub<'_>, runtime: &Runtime, webhook: &mut Webhook, directory: &Path) -> Result<()> {
+fn test_only_new_event_notifies(
+    origin: Hub<'_>,
+    runtime: &Runtime,
+    webhook: &mut Webhook,
+    directory: &Path,
+) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "live")?;
     origin.publish(&file, &[])?;
 

@@ -185,7 +185,12 @@ fn record_peak_code_sizes(network: &Network<'_>, most: &mut [u64; HUBS]) {
     }
 }
 
-fn print_and_check_peak_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], is_unoptimised: bool) -> Result<()> {
+fn print_and_check_peak_memory(
+    story: &StepReporter,
+    network: &Network<'_>,
+    code: [u64; HUBS],
+    is_unoptimised: bool,
+) -> Result<()> {
     let largest = code.into_iter().max().unwrap_or(0);
     let uncounted = if is_unoptimised {
         story.print_text(&format!("The programs are not optimised, so their code ({largest} MiB) is not counted."));
@@ -207,7 +212,8 @@ fn print_and_check_peak_memory(story: &StepReporter, network: &Network<'_>, code
 fn read_peak_memory(network: &Network<'_>, uncounted_mib: [u64; HUBS]) -> Result<Vec<u64>> {
     let mut peaks = Vec::new();
     for (n, uncounted) in uncounted_mib.into_iter().enumerate() {
-        let peak = network.pid(n).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory usage")?;
+        let peak =
+            network.pid(n).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory usage")?;
         peaks.push(peak.saturating_sub(uncounted));
     }
     Ok(peaks)

@@ -61,12 +61,18 @@ pub(crate) fn run_contacts_and_associates_scenario(directory: &Path) -> Result<(
 }
 
 /// Follows the duty contacts through changes of membership, and ends with an audit.
-fn run_contact_and_audit_steps(story: &StepReporter, scenario: &mut MembersScenario<'_, '_>, clock: &ShiftedClock) -> Result<()> {
+fn run_contact_and_audit_steps(
+    story: &StepReporter,
+    scenario: &mut MembersScenario<'_, '_>,
+    clock: &ShiftedClock,
+) -> Result<()> {
     story.run_step("Each hub publishes its duty contacts", || scenario.publish_all_contacts(story))?;
     story.run_step("New contacts destroy the old ones, also for a hub that was away", || {
         scenario.test_replacing_and_erasing_contacts(story)
     })?;
-    story.run_step("A coordinator and an auditor join without a log", || scenario.admit_associates_and_test_access(story))?;
+    story.run_step("A coordinator and an auditor join without a log", || {
+        scenario.admit_associates_and_test_access(story)
+    })?;
     story.run_step("A hub that is removed loses everybody's contacts", || {
         scenario.test_removal_deletes_contacts(story)
     })?;
@@ -278,7 +284,10 @@ impl MembersScenario<'_, '_> {
     fn approve_request(&self, officer: &Path, request: &Path, approval: &Path) -> Result<()> {
         let mut approve = self.office.programs.command("cresset-pki");
         approve.arg("approve").arg(request).arg("--officer").arg(keyholder_file(officer)).arg("--out").arg(approval);
-        self.office.run_with_holder_token(officer, self.office.add_roster_arguments(&mut approve, self.version, self.consortium))?;
+        self.office.run_with_holder_token(
+            officer,
+            self.office.add_roster_arguments(&mut approve, self.version, self.consortium),
+        )?;
         Ok(())
     }
 

@@ -26,8 +26,8 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 use clients::{
     ARRIVAL_DEADLINE, Events, GROUP, ORGANISATION, PythonClientRunner, ReplayScriptOutput, SMALL_EVENTS,
-    TestAccountCredentials, add_account, add_account_in_organisation, add_reader_with_expectations, api_url_and_certificate,
-    skip_check_unless_required,
+    TestAccountCredentials, add_account, add_account_in_organisation, add_reader_with_expectations,
+    api_url_and_certificate, skip_check_unless_required,
 };
 
 const AUSTRIA: usize = 0;
@@ -68,8 +68,9 @@ pub(crate) fn run_national_api_scenario(directory: &Path) -> Result<()> {
     let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let group = founded.group.context("the group was not founded")?;
-    let events = story
-        .run_step("Austria publishes events with mixed TLP levels", || publish_events_and_await_delivery(&network, directory, &group))?;
+    let events = story.run_step("Austria publishes events with mixed TLP levels", || {
+        publish_events_and_await_delivery(&network, directory, &group)
+    })?;
 
     let luxembourg = network.hub(LUXEMBOURG);
     match find_python(PYTHON) {
@@ -95,7 +96,9 @@ fn run_optional_clients(story: &StepReporter, network: &Network<'_>, directory: 
     }
     if let Some(python) = find_python(STIX) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.run_step("Programs of OASIS read STIX bundles", || stix::test_reading_stix_bundles(story, &client, events))?;
+        story.run_step("Programs of OASIS read STIX bundles", || {
+            stix::test_reading_stix_bundles(story, &client, events)
+        })?;
     }
     if let Some(python) = find_python(SCHEMATHESIS) {
         story.run_step("Schemathesis tests the API against its OpenAPI description", || {
@@ -112,7 +115,9 @@ fn run_pymisp_steps(
     events: &Events,
 ) -> Result<()> {
     story.run_step("PyMISP reads at Luxembourg's hub", || test_pymisp_reads(story, client, events))?;
-    story.run_step("PyMISP publishes there, and reads at Austria's", || test_pymisp_publishing_across_hubs(story, client, austria))?;
+    story.run_step("PyMISP publishes there, and reads at Austria's", || {
+        test_pymisp_publishing_across_hubs(story, client, austria)
+    })?;
     story.run_step("A MISP server pulls", || replay_server_pull(story, client))?;
     story.run_step("PyMISP works on events, and a server pushes some", || {
         writes::test_edits_contributions_and_pushes(story, client, austria)
@@ -158,7 +163,8 @@ fn find_python(variable: &str) -> Option<PathBuf> {
 }
 
 fn test_pymisp_reads(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
-    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_with_expectations(&client.hub, name, options, sees));
+    let accounts =
+        READERS.iter().map(|(name, options, sees)| add_reader_with_expectations(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
         "event": events.layered,
@@ -174,7 +180,11 @@ fn test_pymisp_reads(story: &StepReporter, client: &PythonClientRunner<'_>, even
     Ok(())
 }
 
-fn test_pymisp_publishing_across_hubs(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
+fn test_pymisp_publishing_across_hubs(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    other_hub: &Hub<'_>,
+) -> Result<()> {
     let writer = add_account(&client.hub, "duty@hub.example", "--kind person --publishes")?;
     let reader = add_account(&client.hub, "intern@hub.example", "--kind person")?;
     let remote_reader = add_account(other_hub, "duty@other.example", "--kind person")?;

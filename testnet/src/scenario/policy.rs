@@ -58,9 +58,12 @@ pub(crate) fn run_policy_change_scenario(directory: &Path) -> Result<()> {
     let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let mut scenario = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
-    story
-        .run_step("The consortium agrees on a policy", || scenario.test_agreed_policy_rollout(&story, &founded.consortium))?;
-    story.run_step("Austria adopts a national policy, and takes it back", || scenario.test_policy_adoption_and_rollback(&story))?;
+    story.run_step("The consortium agrees on a policy", || {
+        scenario.test_agreed_policy_rollout(&story, &founded.consortium)
+    })?;
+    story.run_step("Austria adopts a national policy, and takes it back", || {
+        scenario.test_policy_adoption_and_rollback(&story)
+    })?;
     story.run_step("The audit", || scenario.export_and_audit_decisions(&story, directory, &founded.consortium))?;
 
     let mut scenario =

@@ -102,7 +102,11 @@ struct RenewalScenario<'a> {
 }
 
 impl<'a> RenewalScenario<'a> {
-    fn start_with_issuing_service(programs: &'a Programs, topology: &'a Topology, founded: &'a FoundedConsortiumIds) -> Result<Self> {
+    fn start_with_issuing_service(
+        programs: &'a Programs,
+        topology: &'a Topology,
+        founded: &'a FoundedConsortiumIds,
+    ) -> Result<Self> {
         let port = ports::reserve_free_port()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
         office.start_issuing_service()?;
@@ -171,7 +175,8 @@ impl<'a> RenewalScenario<'a> {
         network.hub(AUSTRIA).import_revocations(&list)?;
 
         let wait = |network: &mut Network<'_>, what: &str, peers: usize| {
-            network.wait_for(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.fetch_status()?.peers == peers).then_some(())))
+            network
+                .wait_for(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.fetch_status()?.peers == peers).then_some(())))
         };
         wait(network, "Luxembourg to be refused", HUBS - 2)?;
 
@@ -190,7 +195,12 @@ impl<'a> RenewalScenario<'a> {
     }
 
     /// Advances the clock day by day with the issuing service stopped. Hubs must stay connected and keep publishing.
-    fn simulate_ca_outage_and_recovery(&mut self, network: &mut Network<'_>, clock: &ShiftedClock, clients: &Clients) -> Result<()> {
+    fn simulate_ca_outage_and_recovery(
+        &mut self,
+        network: &mut Network<'_>,
+        clock: &ShiftedClock,
+        clients: &Clients,
+    ) -> Result<()> {
         let known: Vec<usize> = network.hubs().map(|hub| count_in_log(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
         clock.set_offset_days(AWAY_FROM)?;
         wait_for_more_objects(clients)?;

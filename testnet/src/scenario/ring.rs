@@ -67,8 +67,9 @@ fn run_unlinked_steps(story: &StepReporter, network: &Network<'_>, servers: &Moc
         network.hub(0).run_cli(&["misp", "test", "national"], &[0])?;
         servers.all.iter().try_for_each(|misp| wait_for_event(misp, &uuid))
     })?;
-    story
-        .run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || test_attribute_removal_propagates(servers))
+    story.run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || {
+        test_attribute_removal_propagates(servers)
+    })
 }
 
 /// Tests that events do not loop when countries also link their MISP servers directly. Each hub synchronises with
@@ -104,7 +105,9 @@ fn run_linked_steps(
     story.run_step("Events restricted to one organisation stayed there", || {
         check_restricted_events_not_leaked(countries, servers, &addressed)
     })?;
-    story.run_step("A sighting from Luxembourg arrives everywhere once", || test_sighting_arrives_everywhere_once(network, servers))
+    story.run_step("A sighting from Luxembourg arrives everywhere once", || {
+        test_sighting_arrives_everywhere_once(network, servers)
+    })
 }
 
 /// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
@@ -283,8 +286,9 @@ fn count_traffic(network: &Network<'_>, servers: &MockMispServers) -> Result<Rin
         calls.filter(|((caller, call), _)| !(is_poll(call) || *caller == "neighbour" && is_routine(call))).collect()
     });
 
-    let published =
-        |hub: Hub<'_>| Ok(hub.fetch_all_leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count());
+    let published = |hub: Hub<'_>| {
+        Ok(hub.fetch_all_leaves(&hub.site.country)?.iter().filter(|leaf| leaf.kind == "PUBLISH").count())
+    };
     Ok(RingTrafficCounts {
         calls: calls.collect(),
         objects: network.hubs().map(|hub| Ok(hub.fetch_status()?.objects)).collect::<Result<_>>()?,

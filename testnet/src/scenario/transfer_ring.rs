@@ -39,7 +39,11 @@ pub(crate) fn run_bridge_ring_scenario(directory: &Path) -> Result<()> {
 }
 
 /// Publishes an event on each side and withdraws the first, checking for loops after both.
-fn run_publish_and_withdrawal_steps(story: &StepReporter, sides: &mut [Consortium<'_>], directory: &Path) -> Result<()> {
+fn run_publish_and_withdrawal_steps(
+    story: &StepReporter,
+    sides: &mut [Consortium<'_>],
+    directory: &Path,
+) -> Result<()> {
     let uuids = story.run_step("Each publishes an event", || {
         let uuids = publish_on_each_side(sides, directory)?;
         check_no_loop(story, sides, &uuids, None)?;

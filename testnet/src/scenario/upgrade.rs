@@ -76,7 +76,14 @@ pub(crate) fn run_upgrade_scenario(directory: &Path, from: &[PathBuf], releases:
     test_compatibility_with_earlier_releases(&story, &current, &old, &releases, directory)?;
 
     story.run_step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
-        audit::export_bundles_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
+        audit::export_bundles_until_witnessed(
+            &current,
+            &network,
+            &directory.join("bundles"),
+            &consortium,
+            until,
+            None,
+        )?;
         story.print_text("WITNESSED.");
         Ok(())
     })?;

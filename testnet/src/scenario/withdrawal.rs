@@ -61,15 +61,18 @@ pub(crate) fn run_withdrawal_scenario(directory: &Path) -> Result<()> {
 }
 
 /// Publishes and withdraws the event, then restores a recipient and the owner.
-fn run_withdrawal_and_restore_steps(story: &StepReporter, programs: &Programs, scenario: &mut WithdrawalScenario<'_>) -> Result<()> {
+fn run_withdrawal_and_restore_steps(
+    story: &StepReporter,
+    programs: &Programs,
+    scenario: &mut WithdrawalScenario<'_>,
+) -> Result<()> {
     story.run_step("Every hub serves the event, and makes a backup", || scenario.prepare_events_backups_and_hold())?;
     story.run_step("Austria withdraws it while Luxembourg is away", || scenario.test_withdrawal_with_hub_offline())?;
     story.run_step("Luxembourg complies before it serves, and keeps another event on a legal ground", || {
         scenario.test_returning_hub_complies()
     })?;
 
-    story
-        .run_step("Estonia is restored from its older backup", || scenario.test_restore_keeps_withdrawal(RESTORED))?;
+    story.run_step("Estonia is restored from its older backup", || scenario.test_restore_keeps_withdrawal(RESTORED))?;
     story.run_step("The audit is clean, and shows the destruction", || scenario.export_and_audit_all_hubs(programs))?;
     story.run_step("Austria, the owner, is restored from its older backup", || {
         scenario.test_restore_keeps_withdrawal(OWNER)
@@ -102,7 +105,9 @@ impl WithdrawalScenario<'_> {
             self.network.hub(n).backup(&self.backup_path(n))?;
         }
 
-        self.network.hub(AWAY).run_cli(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
+        self.network
+            .hub(AWAY)
+            .run_cli(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
         Ok(())
     }
 
@@ -128,8 +133,9 @@ impl WithdrawalScenario<'_> {
 
     fn test_withdrawal_with_hub_offline(&mut self) -> Result<()> {
         let owner = self.network.hub(OWNER);
-        let refusal =
-            |hub: Hub<'_>, uuid: &str, code| hub.run_cli(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code]);
+        let refusal = |hub: Hub<'_>, uuid: &str, code| {
+            hub.run_cli(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code])
+        };
         refusal(self.network.hub(RESTORED), &self.uuid, 1)?;
         refusal(owner, &fixture::small("unknown").0, NOT_FOUND)?;
 

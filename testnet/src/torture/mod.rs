@@ -54,5 +54,6 @@ pub(crate) fn run_on_one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
 
 /// Kills one of three connected hubs in each round.
 pub(crate) fn run_three_hub_kill_test(plan: &Plan<'_>) -> Result<()> {
-    network_kill::run_network_kill_test(plan.directory, plan.rounds, plan.seed).with_context(|| format!("seed {}", plan.seed))
+    network_kill::run_network_kill_test(plan.directory, plan.rounds, plan.seed)
+        .with_context(|| format!("seed {}", plan.seed))
 }

@@ -183,7 +183,8 @@ fn filter_and_lower_distribution(element: &mut Value, keeps: &dyn Fn(&Value) -> 
 }
 
 fn has_live_content(element: &Value) -> bool {
-    let live = |list: &str| element[list].as_array().into_iter().flatten().filter(|member| !is_flag_true(&member["deleted"]));
+    let live =
+        |list: &str| element[list].as_array().into_iter().flatten().filter(|member| !is_flag_true(&member["deleted"]));
     live("Attribute").chain(live("EventReport")).next().is_some() || live("Object").any(has_live_content)
 }
 

@@ -77,7 +77,9 @@ pub fn encrypt_for_audience(
     body: &mut dyn Write,
 ) -> Result<EnvelopeHeader, EncryptError> {
     let addressing = Addressing::Audience { audience: *audience.id() };
-    encrypt_and_write_envelope(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| Ok(Vec::new()))
+    encrypt_and_write_envelope(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| {
+        Ok(Vec::new())
+    })
 }
 
 /// Writes a key grant: an envelope that delivers a new audience key to each member, with its log record encrypted under that key.

@@ -63,7 +63,10 @@ impl<'a> Plaintext<'a> {
     ///
     /// Each segment goes to `on_segment`, except the last, which stays buffered for [`Self::into_last_segment`].
     /// Returns the digest of the record and payload.
-    pub(super) fn write_and_hash_segments(&mut self, on_segment: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
+    pub(super) fn write_and_hash_segments(
+        &mut self,
+        on_segment: &mut SegmentCallback<'_>,
+    ) -> Result<Digest, EncryptError> {
         let PlaintextPrefix { length, content, padded_bytes } = &self.prefix;
 
         // The writer collects bytes in a buffer of one segment, so that a large payload need not fit in memory.

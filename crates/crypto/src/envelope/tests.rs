@@ -516,7 +516,9 @@ fn the_specification_example_holds() {
     let draft = draft(&opening, b"view");
     let key = audience.secret_bytes();
     let mut body = Vec::new();
-    let header = super::encrypt::encrypt_and_write_envelope(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new())).unwrap();
+    let header =
+        super::encrypt::encrypt_and_write_envelope(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new()))
+            .unwrap();
     let object_key = audience.object_key(&header).unwrap();
     let keys = object_key.derive_envelope_keys().unwrap();
     let chapter = include_str!("../../../../protocol-spec/03-envelope.md");

@@ -176,7 +176,8 @@ impl AlertService {
         source: &Alert,
         is_own: bool,
     ) -> Result<Option<String>, ServiceError> {
-        let sent = self.lock_and_refresh_index()?.iter_early_warnings_about(id).find(|row| row.own && !row.cleared).cloned();
+        let sent =
+            self.lock_and_refresh_index()?.iter_early_warnings_about(id).find(|row| row.own && !row.cleared).cloned();
         if source.warns_of.is_some() {
             return Ok(Some("this alert is already an early warning".to_owned()));
         }
@@ -241,7 +242,12 @@ impl AlertService {
         members.map(|hub| hub.id).collect()
     }
 
-    fn select_channels_and_explain_exclusions(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
+    fn select_channels_and_explain_exclusions(
+        &self,
+        tlp: Tlp,
+        is_permitted: bool,
+        withheld: &mut Vec<String>,
+    ) -> Vec<String> {
         let mut open = Vec::new();
         for EarlyWarningChannel { name, ceiling } in self.channels.lock().iter() {
             let outcome = if tlp == Tlp::Red {

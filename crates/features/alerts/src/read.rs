@@ -31,7 +31,8 @@ impl AlertService {
     /// The alerts that the reader sees, newest first.
     pub fn list(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<AlertEntry>, ServiceError> {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
-        let mut rows: Vec<Arc<AlertRow>> = self.lock_and_refresh_index()?.alerts.values().filter(fits).cloned().collect();
+        let mut rows: Vec<Arc<AlertRow>> =
+            self.lock_and_refresh_index()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
 
         let mut entries = Vec::new();
@@ -116,7 +117,8 @@ impl AlertService {
 
         // Only the hub's own staff see whether an alert is acknowledged or overdue.
         let index = self.index.lock();
-        let acknowledgement = if is_in_own_organisation(reader) { index.find_acknowledgement(row, &self.hub.id()) } else { None };
+        let acknowledgement =
+            if is_in_own_organisation(reader) { index.find_acknowledgement(row, &self.hub.id()) } else { None };
 
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
@@ -146,7 +148,10 @@ impl AlertService {
 
     fn is_overdue(&self, index: &AlertIndex, row: &AlertRow) -> bool {
         row.is_open_past_deadline(self.now())
-            && self.list_hubs_expected_to_acknowledge(row).iter().any(|hub| self.has_hub_missed_deadline(index, row, hub))
+            && self
+                .list_hubs_expected_to_acknowledge(row)
+                .iter()
+                .any(|hub| self.has_hub_missed_deadline(index, row, hub))
     }
 
     /// Whether `hub` missed the deadline. A hub that has left or is blocked cannot acknowledge, so it is never late.

@@ -109,7 +109,10 @@ async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply
 )]
 async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(no_alert_error)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| {
+        alerts.read_detail(reader, &id)?.ok_or_else(no_alert_error)
+    })
+    .await
 }
 
 /// Updates an alert that this hub sent. Updating another account's alert requires the alert role.
@@ -141,7 +144,11 @@ async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<Stri
 )]
 async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
-    respond_with_padded_error_latency(started, alerts.acknowledge(&AlertAuthor::from_account(&caller), parse_uuid(&id)?).await).await
+    respond_with_padded_error_latency(
+        started,
+        alerts.acknowledge(&AlertAuthor::from_account(&caller), parse_uuid(&id)?).await,
+    )
+    .await
 }
 
 /// The early warning that would be sent for an alert.
@@ -221,7 +228,8 @@ async fn list_cases(State(alerts): Service, caller: Caller, query: Result<Query<
 )]
 async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error))
+        .await
 }
 
 /// The notes on an object, oldest first.
@@ -230,7 +238,10 @@ async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String
 )]
 async fn list_notes(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
+    serve_read_as_json(alerts, caller, move |alerts, reader| {
+        alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)
+    })
+    .await
 }
 
 async fn serve_read_as_json<T: Serialize + Send + 'static>(

@@ -55,8 +55,10 @@ impl AlertService {
         author.check_alert_role()?;
         let author = author.clone();
         let form = UpdateForm { note, ..UpdateForm::default() };
-        let next =
-            move |parser: &mut AlertFormParser, before| Alert { cleared: true, ..parser.build_updated_alert(before, &form) };
+        let next = move |parser: &mut AlertFormParser, before| Alert {
+            cleared: true,
+            ..parser.build_updated_alert(before, &form)
+        };
         self.run_blocking_with_service(move |alerts| alerts.send_next_version(&author, &id, next)).await
     }
 
@@ -83,7 +85,11 @@ impl AlertService {
         Ok(self.release_and_record_owner(author, release)?)
     }
 
-    fn rebuild_earlier_send_result(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
+    fn rebuild_earlier_send_result(
+        &self,
+        author: &AlertAuthor,
+        id: &ObjectUuid,
+    ) -> Result<AlertSendResult, AlertError> {
         let taken = || FieldErrors::of("id", "belongs to another object");
         let row = self.find_current_alert_row(id)?.filter(|row| row.own).ok_or_else(taken)?;
         let entry = self.build_entry(&self.reader(author), &row)?.ok_or_else(taken)?;
@@ -122,7 +128,8 @@ impl AlertService {
 
         // Ask policy what may go to the earlier recipients that are still members, restricted at least by `floor`.
         let addressing = self.load_remaining_recipients(id)?;
-        let release = self.plan_release(&alert, floor.as_ref(), build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        let release =
+            self.plan_release(&alert, floor.as_ref(), build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
 
         // That step also detects victims and personal data, which an early warning must not contain.
         if entry.early_warning {

@@ -28,7 +28,11 @@ impl HubName {
 
     /// The name of the hub's country, for display.
     pub fn country_name(&self) -> String {
-        if self.country.is_empty() { "Unnamed hub".to_owned() } else { cresset_ui::text::look_up_country_name(&self.country) }
+        if self.country.is_empty() {
+            "Unnamed hub".to_owned()
+        } else {
+            cresset_ui::text::look_up_country_name(&self.country)
+        }
     }
 }
 

@@ -311,7 +311,9 @@ mod tests {
             ..LookupRequest::default()
         };
         assert_eq!(list(VALUES_MAX).collect_and_validate_values().unwrap().len(), VALUES_MAX);
-        assert!(list(VALUES_MAX + 2).collect_and_validate_values().unwrap_err().reason.ends_with("`host10000.example`"));
+        assert!(
+            list(VALUES_MAX + 2).collect_and_validate_values().unwrap_err().reason.ends_with("`host10000.example`")
+        );
         assert!(list(0).collect_and_validate_values().unwrap_err().reason.contains("no value"));
     }
 }

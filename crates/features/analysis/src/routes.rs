@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, select_output_target, allow_red_unless_exported};
+use crate::export::{ResultExportFormat, allow_red_unless_exported, select_output_target};
 use crate::layer::{LayerRequest, build_layer};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
@@ -98,9 +98,13 @@ fn build_router() -> OpenApiRouter<GatewayContext> {
 async fn search_objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let export = request.export;
-    let page = run_query_with_padded_latency(context, caller, select_output_target(export), request, |context, reader, request| {
-        search(context, &allow_red_unless_exported(reader, request.export), request)
-    })
+    let page = run_query_with_padded_latency(
+        context,
+        caller,
+        select_output_target(export),
+        request,
+        |context, reader, request| search(context, &allow_red_unless_exported(reader, request.export), request),
+    )
     .await?;
     let mut response = build_response(&page, export, SearchPage::to_csv);
     response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
@@ -124,9 +128,13 @@ async fn look_up_value_list(State(context): Context, caller: Caller, body: Body)
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let export = request.export;
-    let table = run_query_with_padded_latency(context, caller, select_output_target(export), request, |context, reader, request| {
-        look_up_values(context, &allow_red_unless_exported(reader, request.export), request)
-    })
+    let table = run_query_with_padded_latency(
+        context,
+        caller,
+        select_output_target(export),
+        request,
+        |context, reader, request| look_up_values(context, &allow_red_unless_exported(reader, request.export), request),
+    )
     .await?;
     Ok(build_response(&table, export, LookupTable::to_csv))
 }
@@ -159,7 +167,14 @@ async fn show_subject_profile(State(context): Context, caller: Caller, body: Bod
 async fn export_navigator_layer(State(context): Context, caller: Caller, body: Body) -> Reply<serde_json::Value> {
     let request: LayerRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(
-        run_query_with_padded_latency(context, caller, select_output_target(Some(ResultExportFormat::Json)), request, build_layer).await?,
+        run_query_with_padded_latency(
+            context,
+            caller,
+            select_output_target(Some(ResultExportFormat::Json)),
+            request,
+            build_layer,
+        )
+        .await?,
     ))
 }
 

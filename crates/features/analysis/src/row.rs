@@ -76,7 +76,11 @@ struct ObjectRowHeading {
 }
 
 /// The country of the hub that published an object, unless policy withholds it.
-pub fn find_visible_origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant) -> Option<Country> {
+pub fn find_visible_origin_country(
+    context: &GatewayContext,
+    handle: &ObjectHandle,
+    grant: &ReadGrant,
+) -> Option<Country> {
     if grant.is_anonymous() {
         return None;
     }

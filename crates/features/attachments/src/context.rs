@@ -69,7 +69,8 @@ impl AttachmentContext {
     }
 
     pub(crate) fn reserve_file(&self, id: ObjectUuid, kind: FileStage, size: u64) -> Result<FileEntry, ServiceError> {
-        self.directory.make_room_and_create_file((id, kind), layout_for_size(size)?, &|copy| self.is_under_legal_hold(copy))
+        self.directory
+            .make_room_and_create_file((id, kind), layout_for_size(size)?, &|copy| self.is_under_legal_hold(copy))
     }
 
     pub(crate) fn hub_name(&self, hub: &HubId) -> String {

@@ -144,7 +144,9 @@ async fn handle_show(State(service): Service, Path(id): Path<String>) -> ApiResu
     let id = parse_uuid(&id)?;
     Ok(Json(
         service
-            .run_as_operator(move |attachments, reader| Ok(attachments.summarise(attachments.load_status(reader, &id)?)))
+            .run_as_operator(
+                move |attachments, reader| Ok(attachments.summarise(attachments.load_status(reader, &id)?)),
+            )
             .await?,
     ))
 }

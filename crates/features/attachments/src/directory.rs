@@ -184,7 +184,8 @@ impl AttachmentDirectory {
     /// Finds an attachment's file. Detects files that an operator has deleted or restored from a backup.
     pub(crate) fn refresh_and_get_entry(&self, id: &ObjectUuid) -> Result<Option<FileEntry>, ServiceError> {
         self.with_index(|index| {
-            let exists = |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.convert_io_error(error));
+            let exists =
+                |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.convert_io_error(error));
             if let Some(item) = index.get(id)
                 && exists(item.stage)?
             {
@@ -243,7 +244,8 @@ impl AttachmentDirectory {
         let total_reserved = index.values().map(|item| item.reserved_bytes).fold(bytes, u64::saturating_add);
         let over_quota = total_reserved.saturating_sub(self.bytes_max);
         let bytes_to_write = count_unwritten_bytes(index).saturating_add(bytes);
-        let over_disk = self.reclaim_and_measure_shortfall(bytes_to_write).map_err(|error| self.convert_io_error(error))?;
+        let over_disk =
+            self.reclaim_and_measure_shortfall(bytes_to_write).map_err(|error| self.convert_io_error(error))?;
 
         let bytes_to_free = over_quota.max(over_disk);
         let (copies, freeable_bytes) = select_copies_to_evict(index, bytes_to_free, is_held)?;
@@ -284,7 +286,8 @@ impl AttachmentDirectory {
             let current = current.ok_or_else(|| ServiceError::not_found("the content"))?;
             let kind = if current.stage.is_own() { FileStage::Own } else { FileStage::Copy };
             let path = kind.path(&self.path, &item.id);
-            fs::rename(current.stage.path(&self.path, &item.id), &path).map_err(|error| self.convert_io_error(error))?;
+            fs::rename(current.stage.path(&self.path, &item.id), &path)
+                .map_err(|error| self.convert_io_error(error))?;
             current.stage = kind;
             current.last_used = SystemTime::now();
             file::sync_parent(&path).map_err(|error| self.convert_io_error(error))

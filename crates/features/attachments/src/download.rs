@@ -77,8 +77,10 @@ impl OpenedAttachment {
             Err(error) if !is_corruption_error(&error) => return Err(self.context.directory.convert_io_error(error)),
             chunk => chunk.unwrap_or_default(),
         };
-        let content =
-            self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(|| self.handle_decryption_failure(number))?;
+        let content = self
+            .cipher
+            .open(ChunkPosition::Chunk(number), &mut chunk)
+            .ok_or_else(|| self.handle_decryption_failure(number))?;
         Ok(Bytes::from(chunk).slice(content))
     }
 
@@ -100,7 +102,12 @@ impl OpenedAttachment {
 }
 
 /// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
-fn report_damage_and_delete_copy(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
+fn report_damage_and_delete_copy(
+    context: &AttachmentContext,
+    manifest: &Manifest,
+    kind: FileStage,
+    part: &str,
+) -> ServiceError {
     let may_delete = kind == FileStage::Copy && context.is_under_legal_hold(&manifest.id) == Ok(false);
     let hint = if may_delete && context.directory.remove(&manifest.id).is_ok() {
         "the damaged copy was deleted; fetch it again"

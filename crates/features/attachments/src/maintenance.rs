@@ -71,7 +71,11 @@ impl AttachmentMaintenance {
         let fetches = self.fetches.resume_or_expire();
         let uploads = self.uploads.delete_expired_and_orphaned();
         let relieved = self.context.directory.evict_if_disk_low(&|id| self.context.is_under_legal_hold(id));
-        let swept = if sweeps { self.reconcile_files().and(self.find_damage_and_update_metric(false).map(drop)) } else { Ok(()) };
+        let swept = if sweeps {
+            self.reconcile_files().and(self.find_damage_and_update_metric(false).map(drop))
+        } else {
+            Ok(())
+        };
         fetches.and(uploads).and(relieved).and(swept)
     }
 
@@ -138,7 +142,12 @@ impl AttachmentMaintenance {
             ManifestStatus::Live | ManifestStatus::Unknown => {}
             // Cancel only an unfinished fetch. Complete content is kept until its manifest is destroyed.
             ManifestStatus::Withdrawn => {
-                if self.context.directory.refresh_and_get_entry(id)?.is_some_and(|item| item.stage == FileStage::Partial) {
+                if self
+                    .context
+                    .directory
+                    .refresh_and_get_entry(id)?
+                    .is_some_and(|item| item.stage == FileStage::Partial)
+                {
                     self.fetches.cancel_and_delete_files(id)?;
                 }
             }

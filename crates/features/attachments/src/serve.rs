@@ -74,7 +74,10 @@ impl AttachmentServer {
         // Exclude concurrent withdrawals, because an audit treats a Fetch record after the withdrawal as a violation.
         self.context.withdrawals.with_withdrawals_paused(|| {
             self.authorise(hub, object)?;
-            self.context.log.log_private_records_once(FETCH_TOPIC, [share.to_bytes()]).map_err(|_| RequestRejection::Busy)
+            self.context
+                .log
+                .log_private_records_once(FETCH_TOPIC, [share.to_bytes()])
+                .map_err(|_| RequestRejection::Busy)
         })?;
 
         let mut logged = self.logged.lock();

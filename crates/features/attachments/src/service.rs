@@ -113,7 +113,11 @@ impl AttachmentService {
     /// starts no fetch.
     pub fn open(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<OpenedAttachment, ServiceError> {
         let (handle, authorised) = self.find_authorised_manifest(reader, id)?;
-        match (self.determine_availability(&handle, &authorised)?, self.context.directory.refresh_and_get_entry(id)?, authorised.key) {
+        match (
+            self.determine_availability(&handle, &authorised)?,
+            self.context.directory.refresh_and_get_entry(id)?,
+            authorised.key,
+        ) {
             (ContentAvailability::Here, Some(item), Some(key)) => {
                 OpenedAttachment::open(self.context.clone(), &item, authorised.manifest, &key)
             }
@@ -171,7 +175,11 @@ impl AttachmentService {
         }
     }
 
-    fn find_authorised_manifest(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
+    fn find_authorised_manifest(
+        &self,
+        reader: &Reader<'_>,
+        id: &ObjectUuid,
+    ) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
         self.context.require_writer()?;
         let not_found = || ServiceError::not_found_with_message("this hub has no such attachment");
         let handle =
@@ -180,7 +188,11 @@ impl AttachmentService {
         Ok((handle, authorised))
     }
 
-    fn build_attachment_status(&self, handle: &ObjectHandle, authorised: AuthorisedManifest) -> Result<Attachment, ServiceError> {
+    fn build_attachment_status(
+        &self,
+        handle: &ObjectHandle,
+        authorised: AuthorisedManifest,
+    ) -> Result<Attachment, ServiceError> {
         let availability = self.determine_availability(handle, &authorised)?;
         let origin = (!authorised.is_anonymous).then_some(handle.origin);
         Ok(Attachment { manifest: authorised.manifest, origin, stored_at: handle.stored, availability })

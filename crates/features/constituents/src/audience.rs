@@ -101,7 +101,8 @@ impl ConcernService {
             let reasons = views.match_assets(viewer, output, assets)?;
             if !reasons.is_empty() {
                 // The account itself may be allowed to see less than the operator.
-                let readable = ReasonVisibility::from_reasons(&reasons, &views.find_matches_visible_to_account(account)?);
+                let readable =
+                    ReasonVisibility::from_reasons(&reasons, &views.find_matches_visible_to_account(account)?);
                 rows.push((account.clone(), reasons, readable));
             }
         }

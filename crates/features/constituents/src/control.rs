@@ -82,7 +82,10 @@ pub(crate) fn build_router(concerns: Arc<ConcernService>) -> Router {
         .with_state(concerns)
 }
 
-async fn handle_preview_products(State(concerns): State<Arc<ConcernService>>, body: Body) -> ApiResult<PreviewResponse> {
+async fn handle_preview_products(
+    State(concerns): State<Arc<ConcernService>>,
+    body: Body,
+) -> ApiResult<PreviewResponse> {
     let PreviewRequest { products } = read_json(body, REQUEST_BYTES_MAX).await?;
     let response = run_blocking(move || {
         if products.len() > PREVIEWED_MAX {

@@ -121,7 +121,8 @@ impl HostsExtract {
             // An IntelMQ event can span several units. `last_attack` remembers the one that describes the attack,
             // from which a later unit of that event completes its report.
             let mut report = HostReport::from_unit(schema, &unit, identifiers.is_some());
-            let draws_on = if is_batch { report.fill_details_and_track_attack(&unit, index, &mut last_attack) } else { None };
+            let draws_on =
+                if is_batch { report.fill_details_and_track_attack(&unit, index, &mut last_attack) } else { None };
             if let Some(row) = report.into_row(&values) {
                 emit(index, draws_on, row);
             }

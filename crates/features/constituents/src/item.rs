@@ -131,7 +131,10 @@ impl ConcernService {
 }
 
 /// Copies `reasons` and sets each vulnerability's `exploited` flag from the catalogue.
-pub(crate) fn copy_with_exploited_flags(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
+pub(crate) fn copy_with_exploited_flags(
+    reasons: &Reasons,
+    catalogue: &VulnerabilityCatalogue,
+) -> Vec<AssetMatchReason> {
     let mut reasons: Vec<AssetMatchReason> = reasons.iter().map(|reason| AssetMatchReason::clone(reason)).collect();
     for vulnerability in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
         let is_listed = CveId::read(&vulnerability.id).map(|cve| catalogue.lookup(&cve).vulnerability().is_some());

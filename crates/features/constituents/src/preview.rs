@@ -157,7 +157,9 @@ impl ConcernService {
         preview: &mut ProductPreview,
     ) -> Result<(), StoreError> {
         let terms = build_product_terms(std::slice::from_ref(product));
-        self.visit_advisories(reader, exploited, terms, |advisory| preview.tally_advisory_up_to_limit(advisory, product))?;
+        self.visit_advisories(reader, exploited, terms, |advisory| {
+            preview.tally_advisory_up_to_limit(advisory, product)
+        })?;
 
         for listed in exploited.find_matching(product) {
             preview.exploited += listed.entries.len();

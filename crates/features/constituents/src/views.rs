@@ -164,7 +164,11 @@ impl<'a> ObjectViewCache<'a> {
     /// Caches the index of what `reader` sees, and returns its key. `None` if the object is hidden, or in a format that
     /// is not matched.
     fn cache_asset_index(&mut self, reader: &Reader<'_>) -> Result<Option<u64>, StoreError> {
-        if !self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers_media_type(format)) {
+        if !self
+            .handle
+            .media_type()
+            .is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers_media_type(format))
+        {
             return Ok(None);
         }
         let Some(grant) = self.find_grant(reader)? else { return Ok(None) };

@@ -82,7 +82,9 @@ impl GatewayData for IntelMqGateway {
 
 impl HubFeature for IntelMqGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        build_intake_routes().with_state(self.intake.clone()).merge(build_collector_routes().with_state(self.context.clone()))
+        build_intake_routes()
+            .with_state(self.intake.clone())
+            .merge(build_collector_routes().with_state(self.context.clone()))
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

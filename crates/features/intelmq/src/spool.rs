@@ -168,7 +168,8 @@ impl Spool {
     pub(crate) fn load_events(&self, seal: &SealedEventBatch) -> Result<String, StoreError> {
         let mut texts = Vec::with_capacity(seal.chunks.len());
         for number in &seal.chunks {
-            texts.extend(self.stored.read_document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
+            texts
+                .extend(self.stored.read_document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
         }
         if texts.len() < seal.chunks.len() {
             let account = seal.group.account.to_string();
@@ -201,7 +202,9 @@ impl Spool {
     ) -> Result<(), ServiceError> {
         for (number, bytes) in self.stored.load_entries()? {
             let Ok(SpoolRecord::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
-            let Some(text) = self.stored.read_document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
+            let Some(text) = self.stored.read_document(number)?.filter(|text| needle.is_in_document(text)) else {
+                continue;
+            };
 
             let item = SubjectDataItem::new("spooled IntelMQ events", number.0, None).with_rest_kept(chunk.events > 1);
             let should_erase = visit(item)?;

@@ -297,7 +297,9 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
         objects: Vec::new(),
         items,
     };
-    assert!(cresset_tasks::block_in_place(|| subjects.erase_or_correct_value(&erase, 1_001)).unwrap().items[0].keeps_rest);
+    assert!(
+        cresset_tasks::block_in_place(|| subjects.erase_or_correct_value(&erase, 1_001)).unwrap().items[0].keeps_rest
+    );
     let [(number, _)] = submissions.list_pending().unwrap().try_into().unwrap();
     let rest = String::from_utf8(submissions.read_document(number).unwrap()).unwrap();
     assert!(rest.matches("source.port").count() == 199 && !rest.contains("113.77"));

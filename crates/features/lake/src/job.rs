@@ -154,7 +154,11 @@ impl LakeJob {
     }
 
     /// Incrementally counts the changes since the last successful update. Returns the feed position after them.
-    fn update_backlog_and_find_head(&self, cache: &mut LakeJobCache, stop: &CancellationToken) -> Result<Cursor, LakeError> {
+    fn update_backlog_and_find_head(
+        &self,
+        cache: &mut LakeJobCache,
+        stop: &CancellationToken,
+    ) -> Result<Cursor, LakeError> {
         let access = &self.context.access;
         let (mut after, mut count) = match cache.counted {
             Some(counted) => counted,

@@ -185,7 +185,8 @@ impl MatchingService {
         let Some(config) = &self.config else { return Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)) };
 
         // A hub that is not a recipient of the current offer waits if it will get the next one.
-        let Some((offered, key)) = self.load_live_offer_and_key()?.filter(|(offer, _)| offer.recipients.contains(&query.hub))
+        let Some((offered, key)) =
+            self.load_live_offer_and_key()?.filter(|(offer, _)| offer.recipients.contains(&query.hub))
         else {
             return self.choose_action_without_offer(asker);
         };

@@ -135,7 +135,11 @@ impl MatchingService {
     }
 
     /// Processes new messages. Postponed messages are retried if `retry_postponed` is set or any new message has arrived.
-    pub(crate) fn purge_expired_and_process_inbox(&self, inbox: &mut Inbox, retry_postponed: bool) -> Result<(), ServiceError> {
+    pub(crate) fn purge_expired_and_process_inbox(
+        &self,
+        inbox: &mut Inbox,
+        retry_postponed: bool,
+    ) -> Result<(), ServiceError> {
         let now = self.now();
         if inbox.last_sweep.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
             self.destroy_expired_data(now)?;

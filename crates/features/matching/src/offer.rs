@@ -132,7 +132,10 @@ impl MatchingService {
             return Ok(false);
         }
 
-        let sources = self.refresh_and_list_offer_sources(&self.pin_account_and_create_reader(config.account.as_deref())?, candidates)?;
+        let sources = self.refresh_and_list_offer_sources(
+            &self.pin_account_and_create_reader(config.account.as_deref())?,
+            candidates,
+        )?;
         let has_changed = self.is_offer_stale_or_gone(offer, &sources)?;
 
         // Sources are listed newest first, so the first shows whether any has arrived since.

@@ -190,7 +190,8 @@ fn list_own_objects(reader: &Reader<'_>, own_hub: HubId, value: String) -> Resul
     let mut objects = Vec::new();
     for listed in reader.list(&query).take(OBJECTS_MAX + 1) {
         let listed = listed?;
-        let title = reader.describe_and_log_red_read(&listed.handle, &listed.grant)?.title.unwrap_or_default().to_owned();
+        let title =
+            reader.describe_and_log_red_read(&listed.handle, &listed.grant)?.title.unwrap_or_default().to_owned();
         objects.push(OwnObject { uuid: listed.handle.object.uuid.hyphenated(), title });
     }
 

@@ -34,7 +34,8 @@ pub(crate) fn list_server_copies(
     object: &ObjectUuid,
 ) -> Result<Vec<ServerCopy>, StoreError> {
     // Find the newest version that was withdrawn.
-    let withdrawn_versions = events.withdrawals.list_cases_of_object(object)?.into_iter().filter_map(|case| case.object);
+    let withdrawn_versions =
+        events.withdrawals.list_cases_of_object(object)?.into_iter().filter_map(|case| case.object);
     let Some(withdrawn) = withdrawn_versions.map(|object| object.version).max() else { return Ok(Vec::new()) };
 
     let copy = |server: &str, state: &str, detail: &str| ServerCopy {

@@ -28,6 +28,9 @@ async fn list_channels(State(notifier): State<Arc<Notifier>>) -> ApiResult<Chann
     Ok(Json(ChannelList { channels: notifier.status() }))
 }
 
-async fn send_test_message(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> ApiResult<ChannelStatus> {
+async fn send_test_message(
+    State(notifier): State<Arc<Notifier>>,
+    Path(name): Path<String>,
+) -> ApiResult<ChannelStatus> {
     Ok(Json(notifier.send_test_message(&name).await?))
 }

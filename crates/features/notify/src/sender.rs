@@ -66,7 +66,9 @@ impl OutboxSender {
 /// Sends the first entry of the outbox, if there is one, and removes or defers it.
 async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<StepProgress, DeliveryError> {
     let outbox = &channel.outbox;
-    let Some(mut entry) = block_in_place(|| outbox.load_first_dropping_unreadable())? else { return Ok(StepProgress::Idle) };
+    let Some(mut entry) = block_in_place(|| outbox.load_first_dropping_unreadable())? else {
+        return Ok(StepProgress::Idle);
+    };
 
     match deliver_entry(channel, transport, &mut entry).await {
         Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,

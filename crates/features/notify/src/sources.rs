@@ -83,13 +83,16 @@ impl ChannelSources {
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.
     pub(crate) fn load_alert(&self, id: &str) -> Result<Option<AlertEntry>, ServiceError> {
-        ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| self.alerts.find_entry(&self.create_listing_reader_with_red(), &id))
+        ObjectUuid::parse_hyphenated(id)
+            .map_or(Ok(None), |id| self.alerts.find_entry(&self.create_listing_reader_with_red(), &id))
     }
 
     /// Requests, answers and reports that were stored at or after a time.
     pub(crate) fn list_messages_since(&self, time: u64) -> Result<Vec<MessageEntry>, ServiceError> {
-        self.alerts
-            .list_messages(&self.create_listing_reader_with_red(), &AlertFilter { open: false, since: Some(time), limit: usize::MAX })
+        self.alerts.list_messages(
+            &self.create_listing_reader_with_red(),
+            &AlertFilter { open: false, since: Some(time), limit: usize::MAX },
+        )
     }
 
     /// Returns one message, or `None` if it is withdrawn or hidden.

@@ -25,5 +25,8 @@ async fn handle_overview(State(service): State<Arc<ProposalService>>) -> ApiResu
 
 async fn submit_key_renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
     let request = read_body_within_limit(body, ENROLMENT_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || service.submit_renewal(request).and_then(|()| service.refresh_and_build_overview())).await?))
+    Ok(Json(
+        run_blocking(move || service.submit_renewal(request).and_then(|()| service.refresh_and_build_overview()))
+            .await?,
+    ))
 }

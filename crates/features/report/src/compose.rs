@@ -13,7 +13,7 @@ use crate::activity::DailyCount;
 use crate::activity::object_stats::ObjectStats;
 use crate::bursts::Bursts;
 use crate::correlation::PeriodCorrelation;
-use crate::developments::{COMPARED_MAX, REPORT_FORMATS, collect_warning_entries, collect_pinned_and_top_reports};
+use crate::developments::{COMPARED_MAX, REPORT_FORMATS, collect_pinned_and_top_reports, collect_warning_entries};
 use crate::draft::{DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::draft_view::build_draft_view;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
@@ -130,7 +130,8 @@ fn collect_sections(
 
     // Last, the objects that their owners took back.
     let withdrawn_objects = selection.with_arrival_span(period.time_span()).select_withdrawn();
-    let (withdrawn_count, withdrawals) = collect_withdrawals_and_raise_labels(opener, &withdrawn_objects, &mut entries.tracker)?;
+    let (withdrawn_count, withdrawals) =
+        collect_withdrawals_and_raise_labels(opener, &withdrawn_objects, &mut entries.tracker)?;
 
     // Without a catalogue, an empty section would wrongly suggest that nothing is exploited.
     let shows_vulnerabilities = opener.exploited.has_complete_list() || vulnerabilities.total > 0;

@@ -226,7 +226,10 @@ impl<'a> PeriodCorrelation<'a> {
     }
 
     /// The newest object of each country that is not dropped.
-    fn select_newest_object_per_country(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
+    fn select_newest_object_per_country(
+        &self,
+        candidate: &CorrelationCandidate,
+    ) -> impl Iterator<Item = &CountedObject> {
         let mut countries = BTreeSet::new();
         self.objects_newest_first(candidate).filter(move |entry| {
             let hub = self.opener.snapshot.classes.get(entry.class).and_then(|class| class.source.hub);

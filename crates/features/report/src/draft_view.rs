@@ -51,7 +51,10 @@ fn list_draft_warnings(
     // A pin is an item that the analyst has chosen to feature.
     let absent_pins = count_absent_pins(entries)?;
     if absent_pins > 0 {
-        warnings.push(format!("Not in this period or not for this audience: {}.", text::format_count_with_noun(absent_pins, "pin")));
+        warnings.push(format!(
+            "Not in this period or not for this audience: {}.",
+            text::format_count_with_noun(absent_pins, "pin")
+        ));
     }
 
     Ok(warnings)

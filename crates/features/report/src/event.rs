@@ -220,7 +220,11 @@ impl Report {
         let names = escape_markdown(&warning.format_affected());
         let affected = if names.is_empty() { String::new() } else { format!("; concerns {names}") };
         let comment = self.format_comment_on(&warning.object.uuid);
-        format!("{}: {}{affected}{comment}", text::humanise_identifier(warning.severity), format_citation(&warning.object))
+        format!(
+            "{}: {}{affected}{comment}",
+            text::humanise_identifier(warning.severity),
+            format_citation(&warning.object)
+        )
     }
 
     fn format_burst(&self, burst: &Burst) -> String {
@@ -289,7 +293,11 @@ fn format_citation(object: &CitedObject) -> String {
 
 fn format_occurrences(spread: &Occurrences) -> String {
     let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", format_citation(object))).collect();
-    format!("{} from {}{examples}", text::format_count_with_noun(spread.objects.count, "object"), spread.format_reporters())
+    format!(
+        "{} from {}{examples}",
+        text::format_count_with_noun(spread.objects.count, "object"),
+        spread.format_reporters()
+    )
 }
 
 /// Escapes Markdown, so that untrusted text cannot create links, images or markup.

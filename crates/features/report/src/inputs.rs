@@ -151,9 +151,7 @@ impl<'a> ReportObjectReader<'a> {
     /// Opens enough of a withdrawn object to cite its title.
     pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
         let Some(handle) = self.reader.list_version_handles(uuid)?.pop() else { return Ok(None) };
-        self.reader
-            .open_heading_unlogged(&handle)?
-            .map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
+        self.reader.open_heading_unlogged(&handle)?.map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
 
     /// Narrows an object that the report's author may see to the units (separately labelled parts) that its readers

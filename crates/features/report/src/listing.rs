@@ -95,13 +95,18 @@ impl ListedObject {
 
         let class = if handle.is_withdrawn { context.withdrawals.latest_withdrawal_class(&stats.uuid)? } else { None };
         let has_title = !handle.is_withdrawn || class == Some(Class::Error);
-        let title = reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
+        let title =
+            reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
         Ok(Some(Self {
             uuid: stats.uuid.hyphenated(),
             title: title.map(str::to_owned),
             tlp: grant.strictest_tlp(),
             country: None,
-            imported_from: if stats.source.hub.is_some() { reader.describe_import_origin(&handle, &grant)? } else { None },
+            imported_from: if stats.source.hub.is_some() {
+                reader.describe_import_origin(&handle, &grant)?
+            } else {
+                None
+            },
             format: stats.format.to_owned(),
             time: stats.withdrawn.unwrap_or(stats.time).0,
             reported: stats.reported.0,

@@ -294,7 +294,11 @@ impl CitedObject {
 impl ReportedAlert {
     /// The affected countries and sectors, by name.
     pub fn format_affected(&self) -> String {
-        let names = self.countries.iter().map(text::look_up_country_name).chain(self.sectors.iter().map(text::humanise_sector_name));
+        let names = self
+            .countries
+            .iter()
+            .map(text::look_up_country_name)
+            .chain(self.sectors.iter().map(text::humanise_sector_name));
         names.collect::<Vec<_>>().join(", ")
     }
 }

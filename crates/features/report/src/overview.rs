@@ -60,7 +60,10 @@ impl AffectedSector {
     pub fn format_mentions(&self) -> String {
         let counts = [(self.warnings as u64, "open warning"), (self.objects.count, "object")];
         let parts = Vec::from_iter(
-            counts.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| text::format_count_with_noun(count, noun)),
+            counts
+                .iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, noun)| text::format_count_with_noun(count, noun)),
         );
         if parts.is_empty() { "a key point".to_owned() } else { parts.join(", ") }
     }
@@ -81,7 +84,9 @@ impl ConstituentCount {
         };
         match self.in_sectors {
             0 => concerned,
-            count => format!("{concerned} The sectors named have {}.", text::format_count_with_noun(count, "constituent")),
+            count => {
+                format!("{concerned} The sectors named have {}.", text::format_count_with_noun(count, "constituent"))
+            }
         }
     }
 }

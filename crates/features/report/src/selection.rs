@@ -206,7 +206,9 @@ impl ActivitySelection {
             (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
         };
         let conditions = [
-            list("Source", &self.countries, &|code| text::format_source_country(Some(code).filter(|code| *code != UNNAMED))),
+            list("Source", &self.countries, &|code| {
+                text::format_source_country(Some(code).filter(|code| *code != UNNAMED))
+            }),
             list("Sector", &self.sectors, &|name| text::humanise_sector_name(name)),
             list("Format", &self.formats, &text::humanise_format_name),
             self.has_indicators.then(|| "With indicators for detection".to_owned()),

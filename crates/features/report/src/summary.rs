@@ -15,7 +15,10 @@ impl Report {
 
         // These arrived in the period, but are dated before it.
         if self.older.count > 0 {
-            sentences.push(format!("Added, but not counted: {}.", text::format_count_with_noun(self.older.count, "older report")));
+            sentences.push(format!(
+                "Added, but not counted: {}.",
+                text::format_count_with_noun(self.older.count, "older report")
+            ));
         }
         sentences.push(self.summarise_warnings());
 
@@ -54,7 +57,9 @@ impl Report {
         }
 
         let comparison = match self.objects.format_percent_change() {
-            Some(change) => format!(" ({change} compared with the previous {})", text::format_count_with_noun(self.days, "day")),
+            Some(change) => {
+                format!(" ({change} compared with the previous {})", text::format_count_with_noun(self.days, "day"))
+            }
             None => String::new(),
         };
         format!("Reported in the period: {}{comparison}.", text::format_count_with_noun(objects, "object"))
@@ -81,7 +86,9 @@ impl Report {
 impl CountRow {
     /// The change from the preceding period, such as `+12%`, if that had enough objects.
     pub fn format_percent_change(&self) -> Option<String> {
-        self.before.filter(|before| *before >= COMPARED_MIN).map(|before| text::format_percent_change(self.figure.count, before))
+        self.before
+            .filter(|before| *before >= COMPARED_MIN)
+            .map(|before| text::format_percent_change(self.figure.count, before))
     }
 
     /// [`Self::format_percent_change`], or a dash.

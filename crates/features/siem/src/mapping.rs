@@ -27,7 +27,8 @@ pub(crate) fn describe_mismatches(mappings: &Value) -> Option<String> {
     // Without a template, a new string field becomes `text`.
     let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
 
-    let mismatches = FIELDS.iter().filter_map(|(path, types)| describe_field_mismatch(mappings, path, types, adds_keywords));
+    let mismatches =
+        FIELDS.iter().filter_map(|(path, types)| describe_field_mismatch(mappings, path, types, adds_keywords));
     let problems: Vec<String> = mismatches.take(NAMED_MAX).collect();
     if problems.is_empty() { None } else { Some(problems.join("; ")) }
 }

@@ -112,7 +112,8 @@ impl IndicatorSelector<'_> {
 
         // In turn, a change of this object may change the scores of those others.
         if self.config.min_score > 0 && before.inputs != inputs {
-            plan.related = self.detector.find_objects_sharing_values(decisions.iter().map(|(indicator, _)| indicator))?;
+            plan.related =
+                self.detector.find_objects_sharing_values(decisions.iter().map(|(indicator, _)| indicator))?;
             plan.related.remove(&authorised.handle().object.uuid);
         }
         Ok(plan)

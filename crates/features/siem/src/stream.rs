@@ -162,7 +162,8 @@ impl SiemStream {
 
         // Unchanged objects can be affected too, as by a new allowlist of harmless values. The sweep rechecks all
         // objects, a page in each round.
-        self.sweep.request_pass_if_allowlist_changed(self.context.publisher.benign().get_or_rebuild_guard().generation());
+        self.sweep
+            .request_pass_if_allowlist_changed(self.context.publisher.benign().get_or_rebuild_guard().generation());
         let swept = block_in_place(|| self.sweep.start_pass_and_load_page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
 
@@ -261,7 +262,9 @@ impl SiemStream {
         }
 
         // Without an account there is no reader and no selector, and every record is withdrawn.
-        let Some(reader) = &reader else { return fill_batch_and_schedule_rechecks(None, &self.ledger, &mut self.sweep, hub, objects) };
+        let Some(reader) = &reader else {
+            return fill_batch_and_schedule_rechecks(None, &self.ledger, &mut self.sweep, hub, objects);
+        };
 
         // Score the indicators, taking reports of false positives into account, and select those to send.
         let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);

@@ -212,7 +212,12 @@ impl AccessDecider<'_> {
     }
 
     /// Builds the question for policy. A person only reads; a system acts on what it fetches and passes it on.
-    fn build_policy_input(&self, class: &MarkingClass, surface: ExportSurface, context: &DecisionContext) -> DecisionInput {
+    fn build_policy_input(
+        &self,
+        class: &MarkingClass,
+        surface: ExportSurface,
+        context: &DecisionContext,
+    ) -> DecisionInput {
         let client = self.client.clone();
         match (client.kind, surface) {
             (ClientKind::Person, ExportSurface::Misp) => DecisionInput::serve(class.clone(), client, context.clone()),

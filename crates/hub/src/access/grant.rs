@@ -111,7 +111,11 @@ impl ReadGrant {
     }
 
     /// The attributes for which the principal may see both the attribute and its observation times.
-    pub(super) fn list_attributes_with_visible_times(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
+    pub(super) fn list_attributes_with_visible_times(
+        &self,
+        view: &VerifiedView,
+        schema: &dyn Schema,
+    ) -> Vec<ObjectUuid> {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
         let is_timed: Vec<bool> =
             classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
@@ -165,7 +169,8 @@ impl ReadGrant {
     }
 
     pub(super) fn shows_unchanged(&self, class: usize) -> bool {
-        let is_narrowed = self.narrowing.is_some() && self.profile.summary.classes.get(class).is_some_and(may_identify_non_attacker);
+        let is_narrowed =
+            self.narrowing.is_some() && self.profile.summary.classes.get(class).is_some_and(may_identify_non_attacker);
         !is_narrowed && self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
     }
 
@@ -280,7 +285,9 @@ fn shows_class(verdict: &ClassVerdicts, class: usize) -> bool {
 
 /// Whether the redaction obligations preserve observation times, without which a sighting is useless.
 pub(super) fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
-    !obligations.iter().any(|one| *one == Obligation::DropTimes || (may_identify_non_attacker(class) && one.forms().is_some()))
+    !obligations
+        .iter()
+        .any(|one| *one == Obligation::DropTimes || (may_identify_non_attacker(class) && one.forms().is_some()))
 }
 
 /// Whether units of this marking class may identify somebody other than an attacker, such as a victim.

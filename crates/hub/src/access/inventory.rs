@@ -107,7 +107,8 @@ impl AccessService {
         let strictest = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX);
         let now = self.log.now();
         let has_no_embargo = strictest.is_ok_and(|marking| marking.not_before <= Some(now));
-        let classes = if has_no_embargo { None } else { self.catalog.load_summary(&record)?.map(|summary| summary.classes) };
+        let classes =
+            if has_no_embargo { None } else { self.catalog.load_summary(&record)?.map(|summary| summary.classes) };
 
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();

@@ -82,7 +82,11 @@ impl Reader<'_> {
     }
 
     /// The versions of an object, above the given number, whose content this hub can still decrypt.
-    fn list_decryptable_versions_after(&self, uuid: &ObjectUuid, after: u64) -> Result<BTreeSet<ObjectVersion>, StoreError> {
+    fn list_decryptable_versions_after(
+        &self,
+        uuid: &ObjectUuid,
+        after: u64,
+    ) -> Result<BTreeSet<ObjectVersion>, StoreError> {
         let mut copies = self.access.catalog.store.catalog.object_records(uuid)?;
         copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > after);
         Ok(copies.iter().map(|copy| copy.object.version).collect())
@@ -164,7 +168,11 @@ impl Reader<'_> {
     }
 
     /// A short origin label for an import, such as `FI in north`. Verifies the origin, so call it only for displayed rows.
-    pub fn describe_import_origin(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
+    pub fn describe_import_origin(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<Option<String>, StoreError> {
         if grant.is_anonymous() {
             return Ok(None);
         }

@@ -275,7 +275,8 @@ impl Reader<'_> {
         if search.seeks_topic && self.detect_and_remember_catalogue(authorised) {
             return false;
         }
-        if self.find_matching_value_indexes(authorised, &search.matcher, search.group_count).len() < search.group_count {
+        if self.find_matching_value_indexes(authorised, &search.matcher, search.group_count).len() < search.group_count
+        {
             return false;
         }
         !authorised.handle().is_auxiliary() || self.is_searchable_answer(authorised)

@@ -27,7 +27,11 @@ impl Reader<'_> {
         draft: Option<&VerifiedView>,
     ) -> Result<Visibility, StoreError> {
         // A handle from the change feed may refer to an internal object, such as a partner's roster. Hide those.
-        if handle.record.as_deref().is_some_and(|record| !self.covers_format(record) && self.has_internal_format(record)) {
+        if handle
+            .record
+            .as_deref()
+            .is_some_and(|record| !self.covers_format(record) && self.has_internal_format(record))
+        {
             return Ok(Visibility::Hidden);
         }
 

@@ -100,7 +100,8 @@ impl BenignValueService {
         options: &BenignEntryOptions,
     ) -> Result<(), ServiceError> {
         let entry = |key| options.build_entry(BenignEntryKind::Refused, key, self.log.now().0);
-        let entries = build_refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
+        let entries =
+            build_refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
         self.update_and_save_entries(None, |stored| stored.upsert_entries(&entries))
     }
 

@@ -18,8 +18,11 @@ impl Catalog {
             return Ok(later.version);
         }
 
-        for earlier in
-            self.load_version_history(&later.uuid)?.iter().rev().skip_while(|other| other.object.version >= record.object.version)
+        for earlier in self
+            .load_version_history(&later.uuid)?
+            .iter()
+            .rev()
+            .skip_while(|other| other.object.version >= record.object.version)
         {
             if earlier.standing == ObjectStatus::Withdrawn || !self.only_drops_values(earlier.object, later)? {
                 break;

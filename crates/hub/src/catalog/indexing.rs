@@ -67,7 +67,8 @@ impl Catalog {
     ) -> Result<ObjectIndexData, StoreError> {
         let schema = self.formats.schema(identity.format);
         let summary = CatalogSummary::from_units(units, schema);
-        let title = summary.as_ref().map_or_else(|| extract_short_title(schema, units), |summary| summary.title.clone());
+        let title =
+            summary.as_ref().map_or_else(|| extract_short_title(schema, units), |summary| summary.title.clone());
 
         let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
         let graph = self.add_links(identity, units, &mut entry)?;

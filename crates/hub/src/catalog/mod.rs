@@ -66,7 +66,9 @@ pub use origins::TransferOrigin;
 pub use partial::PartialView;
 pub(crate) use partial::{BEGINNING_UNITS, is_in_beginning};
 pub(crate) use partner_rosters::VERSION_STEP;
-pub use summary::{Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title};
+pub use summary::{
+    Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title,
+};
 use terms::IndexHasher;
 pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
 pub use timeline::TimelineQuery;

@@ -258,8 +258,10 @@ impl Catalog {
 
     /// The newest chain that the importing hub has published. It is self-verifying, so a copy held for review is acceptable.
     fn load_verified_chain(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginVerificationError> {
-        let records =
-            self.store.catalog.object_records(&partner_rosters::derive_roster_object_uuid(&partner.hub, &partner.consortium))?;
+        let records = self
+            .store
+            .catalog
+            .object_records(&partner_rosters::derive_roster_object_uuid(&partner.hub, &partner.consortium))?;
         // Skip notices of a superseded version, which have a single unit.
         let usable =
             records.iter().filter(|copy| copy.origin == partner.hub && copy.data_key.is_some() && copy.units > 1);

@@ -70,7 +70,11 @@ impl Catalog {
     }
 
     /// `None` if the whole version has to be opened.
-    fn open_matching_elements(&self, record: &ObjectRecord, any_of: &[SearchTerm]) -> Result<Option<PartialView>, StoreError> {
+    fn open_matching_elements(
+        &self,
+        record: &ObjectRecord,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<PartialView>, StoreError> {
         // Hashing the terms of a bulk look-up must not cost more than opening the object.
         if any_of.len() as u64 >= record.units || !any_of.iter().all(SearchTerm::is_indexed_per_unit) {
             return Ok(None);

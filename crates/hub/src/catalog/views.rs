@@ -13,7 +13,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use minicbor::{Decode, Encode};
 
-use super::ownership::{load_release_table_at, find_other_key_holders};
+use super::ownership::{find_other_key_holders, load_release_table_at};
 use super::{Catalog, history};
 
 /// A per-recipient view of a released object, identified by the log leaf that WITHDRAW and ERASE entries refer to.

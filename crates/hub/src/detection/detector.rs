@@ -150,7 +150,8 @@ impl<'a> IndicatorAssessor<'a> {
 
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
-            let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.select_values_to_look_up(indicator)).collect();
+            let values: Vec<Vec<Box<str>>> =
+                batch.iter().map(|indicator| self.select_values_to_look_up(indicator)).collect();
             self.assess_and_cache_values(values.iter().flatten().map(|value| &**value))?;
             for (indicator, values) in batch.iter().zip(&values) {
                 let sighted = sightings.get(&indicator.uuid).copied();
@@ -272,7 +273,10 @@ impl<'a> IndicatorAssessor<'a> {
 
     fn is_disputed(&self, value: &str) -> bool {
         self.disputed.contains(value)
-            || self.false_positives.merge_into_sighting_times(LatestSightingTimes::default(), &self.reader, value).is_dispute()
+            || self
+                .false_positives
+                .merge_into_sighting_times(LatestSightingTimes::default(), &self.reader, value)
+                .is_dispute()
     }
 
     fn assess_and_cache_values<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {

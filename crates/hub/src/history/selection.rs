@@ -13,7 +13,7 @@ use cresset_protocol::log::slot::LeafRef;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{load_release_table, load_own_versions};
+use crate::catalog::ownership::{load_own_versions, load_release_table};
 use crate::catalog::{Catalog, history};
 use crate::publish::plan::backfill::HistoryCandidate;
 

@@ -218,7 +218,9 @@ impl ImportService {
         // Stop if the import filter rejected it, or if the stored copies of its version settle the outcome.
         let mut foreign = match filtered {
             Ok(foreign) => foreign,
-            Err(rejection) => return Ok(ImportDecision::Done(self.refuse_and_withdraw_if_forbidden(identity, rejection, &own)?)),
+            Err(rejection) => {
+                return Ok(ImportDecision::Done(self.refuse_and_withdraw_if_forbidden(identity, rejection, &own)?));
+            }
         };
         if let Some(outcome) = self.reconcile_stored_copies(identity, &own, &mut foreign)? {
             return Ok(ImportDecision::Done(outcome));

@@ -230,8 +230,12 @@ impl<'a> IngestBatch<'a> {
             // It is large, or has to wait. Store it unopened, and put it in the inbox of unfinished work, due at
             // once.
             DecryptionOutcome::KeptFirst => {
-                let later =
-                    inbox::build_next_retry_entry(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
+                let later = inbox::build_next_retry_entry(
+                    self.ingest,
+                    &received.log,
+                    received.index,
+                    InboxWaitReason::Opening,
+                )?;
                 reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
                 IngestOutcome::KeptFirst
             }

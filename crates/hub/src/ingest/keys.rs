@@ -52,7 +52,11 @@ pub(super) fn record_exclusion(ingest: &IngestService, log: &LogId, audience: &A
     ingest.store.cursors.set_cursor(&exclusion_row_name(log, audience), &[1])
 }
 
-pub(super) fn is_outside_audience(ingest: &IngestService, log: &LogId, audience: &AudienceId) -> Result<bool, StoreError> {
+pub(super) fn is_outside_audience(
+    ingest: &IngestService,
+    log: &LogId,
+    audience: &AudienceId,
+) -> Result<bool, StoreError> {
     Ok(ingest.store.cursors.cursor(&exclusion_row_name(log, audience))?.is_some())
 }
 

@@ -51,7 +51,7 @@ pub(crate) use batch::receive_large_envelope;
 pub use checks::find_format_fault;
 pub use error::ReceiveError;
 pub use inbox::load_entries;
-pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, retry_due_inbox_rows, mark_missing_envelopes_due};
+pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, mark_missing_envelopes_due, retry_due_inbox_rows};
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
 pub(crate) use receive::receive_envelopes;

@@ -328,7 +328,10 @@ fn matches_logged_leaf(lifecycle: &LifecycleService, logged: &Leaf, leaf: &Backe
 }
 
 /// Counts the recovered commitment openings and lists the missing ones.
-fn tally_held_and_missing_openings(lifecycle: &LifecycleService, report: &mut RecoveredOpenings) -> Result<(), StoreError> {
+fn tally_held_and_missing_openings(
+    lifecycle: &LifecycleService,
+    report: &mut RecoveredOpenings,
+) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {
             return Ok(());

@@ -15,7 +15,11 @@ use crate::error::ServiceError;
 
 impl LocalLog {
     /// Logs each record privately, unless it was already logged under this topic. Blocks until the log writer responds.
-    pub fn log_private_records_once(&self, topic: &str, shares: impl IntoIterator<Item = Vec<u8>>) -> Result<(), ServiceError> {
+    pub fn log_private_records_once(
+        &self,
+        topic: &str,
+        shares: impl IntoIterator<Item = Vec<u8>>,
+    ) -> Result<(), ServiceError> {
         // An urgent flag would tell every member that this hub reacted to something.
         let maker = self.leaf_maker(false);
 

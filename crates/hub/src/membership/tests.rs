@@ -14,7 +14,9 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::*;
 use crate::config::HubConfig;
-use crate::lifecycle::enrol::request::{EnrolmentParams as Request, ensure_keys_and_build_request, build_designation_evidence};
+use crate::lifecycle::enrol::request::{
+    EnrolmentParams as Request, build_designation_evidence, ensure_keys_and_build_request,
+};
 use crate::state::orders::OperatorDecision;
 
 const ROLE: &str = "officer-1";

@@ -140,8 +140,9 @@ impl MissedUpdateService {
             return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
         }
 
-        let mut has_more =
-            self.follower.process_next_page(|changes| self.update_hub_queues(&queue::find_owed_updates(publisher, changes)?))?;
+        let mut has_more = self
+            .follower
+            .process_next_page(|changes| self.update_hub_queues(&queue::find_owed_updates(publisher, changes)?))?;
         if publisher.log().check_may_log_release().is_err() {
             return Ok(has_more);
         }

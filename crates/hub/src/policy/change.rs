@@ -79,7 +79,9 @@ impl BundleFetcher {
 
 /// Reading the history updates its cache, so that the next start reads little of the log.
 fn refresh_history_cache(policy: &PolicyService) {
-    if let Err(error) = cresset_tasks::block_in_place(|| history::load_and_cache_logged_changes(&policy.store, &policy.log.id)) {
+    if let Err(error) =
+        cresset_tasks::block_in_place(|| history::load_and_cache_logged_changes(&policy.store, &policy.log.id))
+    {
         tracing::error!(%error, "the log cannot be read for changes of the policy");
     }
 }

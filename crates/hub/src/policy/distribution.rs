@@ -11,7 +11,11 @@ use super::{PolicyService, history};
 use crate::error::{ErrorKind, ServiceError};
 
 /// Asks connected hubs in turn. Returns whether the policy bundle was fetched.
-pub(super) async fn fetch_and_store_bundle(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
+pub(super) async fn fetch_and_store_bundle(
+    policy: &PolicyService,
+    network: &NetworkHandle,
+    digest: &PolicyDigest,
+) -> bool {
     for peer in network.peers() {
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
             Ok(RosterResponse::Policy(bytes)) => match store_bundle_if_digest_matches(&policy.store, digest, &bytes) {
@@ -29,7 +33,11 @@ pub(super) async fn fetch_and_store_bundle(policy: &PolicyService, network: &Net
 }
 
 /// Stores a peer's response if it is the requested bundle.
-pub(super) fn store_bundle_if_digest_matches(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
+pub(super) fn store_bundle_if_digest_matches(
+    store: &Store,
+    digest: &PolicyDigest,
+    bytes: &[u8],
+) -> Result<bool, StoreError> {
     let bundle = PolicyBundle::from_bytes(bytes).ok();
     let is_requested = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
     if is_requested {

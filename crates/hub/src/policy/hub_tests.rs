@@ -126,7 +126,10 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     drop(store);
     let options = FsckOptions { consortium, own, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, _) = Store::repair(&database, &StoreOptions::default(), &options).unwrap();
-    assert!(matches!(history::load_and_cache_logged_changes(&store, &own), Err(cresset_provenance::StoreError::Gap { .. })));
+    assert!(matches!(
+        history::load_and_cache_logged_changes(&store, &own),
+        Err(cresset_provenance::StoreError::Gap { .. })
+    ));
     drop(store);
 
     let ee = at.start_peer("EE", Default::default()).await;

@@ -62,7 +62,8 @@ pub(super) fn load_required_bundles(
 fn load_required_policy(local: &LocalLog) -> Result<ActivePolicy, PolicyError> {
     let selection = load_required_bundles(&local.store, &local.id, &local.membership)?;
     let engine = selection.build_engine()?;
-    let fault = if is_last_logged_policy(&local.store, &local.id, &engine)? { None } else { Some(PolicyError::NotLogged) };
+    let fault =
+        if is_last_logged_policy(&local.store, &local.id, &engine)? { None } else { Some(PolicyError::NotLogged) };
     Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium_digest(), fault })
 }
 

@@ -35,7 +35,7 @@ use super::{HubDependencies, HubServices};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
 use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, receive_envelope};
-use crate::lifecycle::enrol::request::{EnrolmentParams, ensure_keys_and_build_request, build_designation_evidence};
+use crate::lifecycle::enrol::request::{EnrolmentParams, build_designation_evidence, ensure_keys_and_build_request};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
 use crate::review::GatewayDrafts;

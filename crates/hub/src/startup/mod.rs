@@ -81,8 +81,14 @@ impl HubServices {
 
         // Replay the journal, a separate record of withdrawals and operator actions that survives a restore.
         let accounts_folder = dependencies.backend.national_directory(config);
-        let was_restored =
-            replay::replay_and_attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
+        let was_restored = replay::replay_and_attach_journal(
+            config,
+            &data_dir,
+            &accounts_folder,
+            &store,
+            &*keys,
+            &dependencies.clock,
+        )?;
         if was_restored {
             // A restored queue of delayed publishes may hold some that were cancelled since.
             queue::stop_restored_holds(&store)?;
@@ -131,7 +137,8 @@ impl HubServices {
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
 
         // Give peers a limited time to report what was withdrawn while this hub was down.
-        catch_up::await_and_apply_missed_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait)).await;
+        catch_up::await_and_apply_missed_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait))
+            .await;
         Ok(Self { accounts_folder, tasks, ..services })
     }
 
@@ -221,8 +228,13 @@ pub async fn discover_and_record_current_log(
 
     // Peers that ask are told that this hub is busy.
     let network = credentials.start_network(config, &keys, &clock, Arc::new(StoreServer::default()))?;
-    let found =
-        current_log::discover_and_store_manifest(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
+    let found = current_log::discover_and_store_manifest(
+        &credentials.data_dir,
+        &credentials.membership,
+        &network.handle,
+        &clock,
+    )
+    .await;
 
     network.task.abort();
     // Wait for the task to end, which frees its port.

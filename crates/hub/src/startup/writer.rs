@@ -82,7 +82,10 @@ fn build_writer_timing(config: &HubConfig) -> WriterTiming {
 }
 
 /// Starts the log writer, unless the log has to be recovered from peers first, or waits for its next generation.
-pub(super) fn start_or_request_recovery(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+pub(super) fn start_or_request_recovery(
+    lifecycle: &LifecycleService,
+    manifest: &Canonical<LogManifest>,
+) -> Result<(), StartError> {
     let previous_generation = manifest.value().prologue.as_ref();
     mark_log_begun_or_lost(lifecycle, previous_generation)?;
 

@@ -78,7 +78,9 @@ impl DataSubjectService {
             }
         }
 
-        findings.unseen.extend(self.list_datasets_without_gateway().iter().map(|dataset| dataset.declaration().name.to_owned()));
+        findings
+            .unseen
+            .extend(self.list_datasets_without_gateway().iter().map(|dataset| dataset.declaration().name.to_owned()));
         Ok(())
     }
 

@@ -43,7 +43,11 @@ impl DataSubjectService {
     ///
     /// The value is personal data, such as an address. A request with a replacement is a correction. Suppressing a
     /// value keeps it from entering the hub again.
-    pub fn erase_or_correct_value(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
+    pub fn erase_or_correct_value(
+        &self,
+        request: &SubjectEraseRequest,
+        user: u32,
+    ) -> Result<ErasureReport, ServiceError> {
         // Validate the value, the reason and the object ids first. `rest` says what becomes of the remainder of
         // each affected object.
         let needle = SubjectValueMatcher::new(&request.value)?;

@@ -187,7 +187,11 @@ impl DataSubjectService {
         Ok(hits)
     }
 
-    pub(super) fn is_any_match_served(&self, uuid: &ObjectUuid, hits: &[MatchingVersion]) -> Result<bool, ServiceError> {
+    pub(super) fn is_any_match_served(
+        &self,
+        uuid: &ObjectUuid,
+        hits: &[MatchingVersion],
+    ) -> Result<bool, ServiceError> {
         let current = self.publisher.catalog().current_version(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }

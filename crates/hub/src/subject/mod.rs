@@ -47,7 +47,11 @@ pub trait GatewayData: Send + Sync {
     }
 
     /// Visits every item that contains the value, and erases those for which `visit` returns `true`.
-    fn search_and_erase_selected(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError>;
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError>;
 
     /// The recorded recipients of an object through this gateway.
     fn recipients(&self, _object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
@@ -90,7 +94,11 @@ impl DataSubjectService {
     }
 
     /// Searches everything but stored objects, and erases the items for which `visit` returns `true`.
-    fn search_and_erase_selected_items(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected_items(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         queues::search_and_erase_selected(&self.publisher, needle, visit)?;
         self.search_and_erase_in_datasets(needle, visit)
     }

@@ -158,7 +158,8 @@ impl DataSubjectService {
     pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
         // This also closes the review case of a held version.
         self.withdrawals.hide_version(record)?;
-        let outcome = self.withdrawals.destroy_unless_held(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
+        let outcome =
+            self.withdrawals.destroy_unless_held(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
         Ok(outcome.unwrap_or(DestructionOutcome::Destroyed))
     }
 

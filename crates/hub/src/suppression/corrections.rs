@@ -112,7 +112,12 @@ impl SuppressionService {
             // between.
             let digests = self.digest_units(&record.format, view.units());
             let is_direct = self.follows_directly(newest, &record.object, stored)?;
-            return Ok(Some(Successor { record, is_edition: self.catalog.is_feed_edition(record)?, is_direct, digests }));
+            return Ok(Some(Successor {
+                record,
+                is_edition: self.catalog.is_feed_edition(record)?,
+                is_direct,
+                digests,
+            }));
         }
         Ok(None)
     }

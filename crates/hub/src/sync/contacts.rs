@@ -136,7 +136,8 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
 
     // Send nothing while sharing is stopped, or our member list is unconfirmed. Even then, a replaced card must be
     // destroyed.
-    if sync.log.check_release_allowed().is_err() || sync.first_contact.require_confirmed_roster(sync.log.now()).is_err() {
+    if sync.log.check_release_allowed().is_err() || sync.first_contact.require_confirmed_roster(sync.log.now()).is_err()
+    {
         return Ok(erase_replaced_card_envelopes(sync, &card)?);
     }
 

@@ -181,7 +181,9 @@ impl ReplicationTask {
             }
 
             // A peer has broken the protocol.
-            SyncEngineOutput::Misbehaviour { peer, what } => self.record_violation_and_maybe_disconnect(peer, what).await,
+            SyncEngineOutput::Misbehaviour { peer, what } => {
+                self.record_violation_and_maybe_disconnect(peer, what).await
+            }
 
             // A hub has provably signed two histories of its log (a fork). Stop trusting that log where they part.
             SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
@@ -279,7 +281,12 @@ impl ReplicationTask {
 
     /// Records the confirmations in a HEADS leaf. Raises an alarm for a ROSTER leaf that consents to replacing the
     /// officers.
-    fn record_heads_or_raise_alarm(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
+    fn record_heads_or_raise_alarm(
+        &self,
+        log: &LogId,
+        index: LeafIndex,
+        entry: &CheckedEntry,
+    ) -> Result<(), StoreError> {
         match entry.share() {
             Some(PublicShare::Heads(share)) => self.record_witnessed_heads(log, index, share),
             Some(PublicShare::Roster(RosterShare { version, successor: Some(successor), .. })) => {

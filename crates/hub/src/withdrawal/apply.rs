@@ -188,7 +188,11 @@ impl Withdrawals {
         Ok(self.publisher.catalog().load_import_record(&copy.uuid)?.map(|import| import.partner))
     }
 
-    fn queue_hiding_and_acknowledgement(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+    fn queue_hiding_and_acknowledgement(
+        &self,
+        record: &ObjectRecord,
+        update: &mut WithdrawalBatch,
+    ) -> Result<(), StoreError> {
         self.hide_in_batch(record, update)?;
         if record.origin != self.log.me {
             let statement = SlotStatement::Ack { target: self.load_leaf_of_copy(record)?, at: self.log.now() };

@@ -82,7 +82,8 @@ impl Withdrawals {
     /// stolen key cannot have copies destroyed in this hub's name.
     pub(super) fn queue_cascade_for_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
         let Some(object) = case.object else { return };
-        let is_own = || case.origin == self.log.me && matches!(self.find_import_partner(case.origin, case.object), Ok(None));
+        let is_own =
+            || case.origin == self.log.me && matches!(self.find_import_partner(case.origin, case.object), Ok(None));
         let class = if case.awaits_confirmation() && !is_own() { Class::Error } else { case.class.0 };
         queue_withdrawn_input(
             &LineageSource { uuid: object.uuid, version: object.version, origin: case.origin },

@@ -18,7 +18,13 @@ const BATCH_MIN: usize = 4;
 impl Withdrawals {
     /// The current edition of each feed, with the hub that publishes it.
     pub fn list_current_feed_editions(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
-        Ok(self.publisher.catalog().list_feed_candidates()?.into_iter().map(|record| (record.object, record.origin)).collect())
+        Ok(self
+            .publisher
+            .catalog()
+            .list_feed_candidates()?
+            .into_iter()
+            .map(|record| (record.object, record.origin))
+            .collect())
     }
 
     /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.

@@ -239,7 +239,12 @@ impl Withdrawals {
     }
 
     /// Stops waiting for an envelope that its origin has destroyed, such as an edition of a feed that passed while this hub was away.
-    fn cancel_fetch_of_erased_envelope(&self, log: &LogId, erase: &Leaf, intake: &CountedLock) -> Result<(), StoreError> {
+    fn cancel_fetch_of_erased_envelope(
+        &self,
+        log: &LogId,
+        erase: &Leaf,
+        intake: &CountedLock,
+    ) -> Result<(), StoreError> {
         let Some(index) = self.store.logs.index_of(log, &NodeHash(erase.binding.0))? else { return Ok(()) };
         let target = self.store.logs.entry(log, index)?.leaf;
         let _intake = intake.lock();

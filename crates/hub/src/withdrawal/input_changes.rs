@@ -16,7 +16,7 @@ use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::derived::dependents::{self, Dependent};
-use crate::publish::derived::{ALL_VERSIONS, RaisedParts, load_container_class, find_missing_restriction};
+use crate::publish::derived::{ALL_VERSIONS, RaisedParts, find_missing_restriction, load_container_class};
 
 /// Key of the time at which the feed was rewound, to discover the inputs of what earlier releases stored.
 pub(super) const REWOUND: &str = "withdrawal/cascade-rewound";

@@ -182,7 +182,9 @@ impl Withdrawals {
         }
 
         // A publish that is still on hold would otherwise go out after the withdrawal.
-        queue::cancel_or_refuse_matching_holds(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
+        queue::cancel_or_refuse_matching_holds(&self.publisher, |(uuid, version)| {
+            *uuid == request.uuid && *version <= last
+        })?;
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
@@ -377,7 +379,9 @@ impl Withdrawals {
     /// Explains why this hub has nothing to withdraw: the object is another hub's, still on hold, or unknown.
     fn not_withdrawable_error(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
-        if let Some(record) = load_accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
+        if let Some(record) =
+            load_accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me)
+        {
             let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
             let message =
                 format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());

@@ -16,13 +16,21 @@ use crate::catalog::superseded::{self, SupersededScope, UnservedSuccessor};
 impl Withdrawals {
     /// Hides the predecessors of a received version that is refused or unreadable, including those that arrive later.
     /// The caller holds the ingest lock.
-    pub(crate) fn hide_predecessors_and_queue_dependents(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
+    pub(crate) fn hide_predecessors_and_queue_dependents(
+        &self,
+        successor: &ObjectRef,
+        marking: &Marking,
+    ) -> Result<(), StoreError> {
         self.record_successor_and_hide_predecessors(successor, marking)?;
         self.queue_dependents_of_superseded(successor)
     }
 
     /// The first half of [`Self::hide_predecessors_and_queue_dependents`], which leaves derived objects alone.
-    pub(crate) fn record_successor_and_hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
+    pub(crate) fn record_successor_and_hide_predecessors(
+        &self,
+        successor: &ObjectRef,
+        marking: &Marking,
+    ) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, index } = *successor;
         let snapshot = self.log.membership.snapshot();
         let Some(origin) = snapshot.roster.hub_by_log(&log).map(|hub| hub.id) else { return Ok(()) };

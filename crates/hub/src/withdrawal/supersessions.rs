@@ -66,7 +66,11 @@ impl Withdrawals {
     }
 
     /// Marks a view as ended, stops fetching it, and returns its envelope.
-    fn mark_superseded_and_cancel_fetch(&self, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<HeaderDigest, StoreError> {
+    fn mark_superseded_and_cancel_fetch(
+        &self,
+        view: &LeafRef,
+        update: &mut WithdrawalBatch,
+    ) -> Result<HeaderDigest, StoreError> {
         update.cursors.push(superseded::build_ended_view_row(&view.leaf));
         let envelope = HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0);
         self.store.queues.remove_inbox(&view.log, view.index)?;

@@ -43,7 +43,9 @@ impl Withdrawals {
         }
 
         if !copies.is_empty() {
-            self.store.cursors.change_cursors(build_pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
+            self.store
+                .cursors
+                .change_cursors(build_pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
             self.publisher.suppressions().mark_pending();
         }
         self.store.cursors.set_cursor(BACKFILLED, &[1])

@@ -102,7 +102,8 @@ impl Withdrawals {
 
         // Compare the recorded release decisions, to find the hubs that lose something.
         let Some(table) = load_release_table(catalog, new)? else { return Ok(()) };
-        let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| reorder_container_first(view.units())));
+        let load_units =
+            || Ok(catalog.open_if_readable(&new.object)?.map(|view| reorder_container_first(view.units())));
         let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
 
         // Usually nothing waits for an operator's confirmation, so withdraw at once.

@@ -68,7 +68,11 @@ fn find_targets_in_logs(
 }
 
 /// Finds the never-shared versions that were withdrawn, by computing their possible bindings. `bindings` must be sorted.
-fn find_targets_by_binding(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
+fn find_targets_by_binding(
+    store: &Store,
+    log: LogId,
+    bindings: &[Binding],
+) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
     let mut found = Vec::new();
     let mut from = LeafIndex(0);
     loop {

@@ -11,7 +11,7 @@ use ipnet::IpNet;
 
 use crate::formats::benign::Guard;
 use crate::formats::indicator::{Indicator, extract_observables, indicators};
-use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, build_rules_for_value};
+use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, build_rules_for_value, can_build_rules};
 use crate::formats::misp::warninglist::WarningLists;
 use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
@@ -371,7 +371,10 @@ mod tests {
             ("filename", "invoice.exe"),
             ("email-attachment", "invoice.exe"),
         ] {
-            assert_eq!(Some(written(BlockListSyntax::Suricata, type_name, value)), build_rules_for_value(type_name, value));
+            assert_eq!(
+                Some(written(BlockListSyntax::Suricata, type_name, value)),
+                build_rules_for_value(type_name, value)
+            );
         }
         assert_eq!(written(BlockListSyntax::Suricata, "domain|ip", "evil.example|203.0.113.7").lines().count(), 4);
     }

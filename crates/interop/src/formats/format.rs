@@ -216,7 +216,8 @@ pub trait Format {
     /// As [`Format::parse`].
     fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
         let container = Unit { uuid: Some(uuid), ..new_unit(UnitKind::Container, "superseded", marking) };
-        let object = new_intelligence_object(self.media_type(), uuid, version, marking.clone(), vec![container].into(), &[]);
+        let object =
+            new_intelligence_object(self.media_type(), uuid, version, marking.clone(), vec![container].into(), &[]);
         Ok(CtiObject { native_digest: NATIVE.digest(&[b"superseded", &uuid.0, &version.0.to_be_bytes()]), ..object })
     }
 

@@ -22,8 +22,8 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_intelligence_object,
-    new_unit,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+    new_intelligence_object, new_unit,
 };
 use crate::values::json::{DocumentBuilder, quote_json_string};
 use crate::values::labelling::unrestricted_handling_rules;

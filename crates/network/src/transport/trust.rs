@@ -50,7 +50,10 @@ impl TrustStore {
     }
 
     /// `certificates`, followed by the known intermediates that they lack.
-    pub(super) fn append_missing_intermediates(&self, certificates: &[CertificateDer<'_>]) -> Vec<CertificateDer<'static>> {
+    pub(super) fn append_missing_intermediates(
+        &self,
+        certificates: &[CertificateDer<'_>],
+    ) -> Vec<CertificateDer<'static>> {
         let mut all: Vec<_> = certificates.iter().map(|der| der.clone().into_owned()).collect();
         for der in &self.intermediates {
             if !all.contains(der) {

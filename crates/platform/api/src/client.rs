@@ -64,7 +64,11 @@ impl ControlClient {
         query: QueryStringBuilder,
         body: Vec<u8>,
     ) -> Result<T, ClientError> {
-        parse_json_response(&self.send_and_read_response(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
+        parse_json_response(&self.send_and_read_response(
+            Method::POST,
+            format!("{path}{}", query.0),
+            Bytes::from(body),
+        )?)
     }
 
     /// Returns the body of a successful response.
@@ -84,7 +88,9 @@ impl ControlClient {
     ) -> Result<T, ClientError> {
         let request = Request::post(format!("{path}{}", query.0)).header(HOST, "cresset").body(ReaderBody(body));
         block_on(async {
-            parse_json_response(&read_whole_body(self.send_request(request.map_err(ClientError::Request)?).await?).await?)
+            parse_json_response(
+                &read_whole_body(self.send_request(request.map_err(ClientError::Request)?).await?).await?,
+            )
         })?
     }
 

@@ -141,7 +141,9 @@ impl OperatorActionLog {
 
         // List the missed updates before lifting a restriction, because the hub then starts to send them at once.
         let mut missed = match request {
-            EmergencyStopRequest::Unblock { .. } | EmergencyStopRequest::Start { .. } => self.list_missed_updates_or_empty(),
+            EmergencyStopRequest::Unblock { .. } | EmergencyStopRequest::Start { .. } => {
+                self.list_missed_updates_or_empty()
+            }
             EmergencyStopRequest::Block { .. } | EmergencyStopRequest::Stop { .. } => Vec::new(),
         };
 

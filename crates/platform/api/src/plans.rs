@@ -6,7 +6,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::policy::PolicyService;
-use cresset_hub::publish::approvals::{PlanApproval, collect_approvers, plan_expiry, decode_approval};
+use cresset_hub::publish::approvals::{PlanApproval, collect_approvers, decode_approval, plan_expiry};
 use cresset_hub::publish::intake::{self, IntakeOptions};
 use cresset_hub::publish::report::describe_saved_plan;
 use cresset_hub::publish::response::PublishedObject;

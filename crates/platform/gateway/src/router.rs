@@ -13,7 +13,9 @@ use tower_http::compression::{CompressionLayer, DefaultPredicate, Predicate};
 use tower_http::decompression::RequestDecompressionLayer;
 use utoipa::openapi::OpenApi;
 
-use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate_serve_and_log, limit_anonymous, with_connection_close};
+use crate::auth::{
+    AnonymousLimits, Authenticator, RouteScopes, authenticate_serve_and_log, limit_anonymous, with_connection_close,
+};
 use crate::body::drain_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
@@ -29,7 +31,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The OpenAPI description of the built-in routes and those of `gateways`.
 pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
     let built_in = routes::authenticated_routes().into_openapi();
-    openapi::merge_and_complete_documents([routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]))
+    openapi::merge_and_complete_documents(
+        [routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]),
+    )
 }
 
 /// Builds the router of the HTTPS API from the built-in routes and those of each feature in `gateways`, such as the

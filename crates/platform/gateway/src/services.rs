@@ -43,7 +43,9 @@ impl GatewayContext {
         let weak_accounts = Arc::downgrade(&accounts);
         let no_names = Arc::<[String]>::default();
         hub.publisher.benign().set_constituent_source(move || {
-            weak_accounts.upgrade().map_or_else(|| no_names.clone(), |accounts| accounts.snapshot().names_exempt_from_blocking())
+            weak_accounts
+                .upgrade()
+                .map_or_else(|| no_names.clone(), |accounts| accounts.snapshot().names_exempt_from_blocking())
         });
 
         let access = AccessService::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);

@@ -201,7 +201,11 @@ impl SubmissionQueue {
 
     /// Whether the submission would replace an object of another hub, the operator or another organisation. This quick check may
     /// miss STIX objects published since the submission, so publishing checks again.
-    pub fn conflicts_with_other_owner(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
+    pub fn conflicts_with_other_owner(
+        &self,
+        number: QueueNumber,
+        submission: &Submission,
+    ) -> Result<bool, ServiceError> {
         if self.publisher.has_other_owner(&submission.to_ownership_claim())? {
             return Ok(true);
         }

@@ -106,7 +106,11 @@ impl<'a> ForbidRule<'a> {
 }
 
 fn reads_context_surface(expr: &Expr) -> bool {
-    expr.reduce(&|part| extract_attribute_name(part).map(|name| name == "context.surface"), &|left, right| left || right, false)
+    expr.reduce(
+        &|part| extract_attribute_name(part).map(|name| name == "context.surface"),
+        &|left, right| left || right,
+        false,
+    )
 }
 
 /// Whether a term rules out accounts of the kind `person`, the only ones for which `serve` is asked.

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
-use super::field::{find_indicator_or_proposal_value, decode_scalar_text};
+use super::field::{decode_scalar_text, find_indicator_or_proposal_value};
 use super::ipv6;
 use super::known_roles::KnownRoles;
 use super::phrases::{Phrase, PhraseIndex};

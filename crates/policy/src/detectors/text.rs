@@ -44,7 +44,8 @@ pub(super) fn scan_identifiers(text: &str, found: &mut dyn FnMut(IdentifierMatch
 /// Calls `found` for each international phone number until it returns `true`.
 fn scan_phones(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
     text.contains('+')
-        && find_whole_matches(&PHONE, text).any(|phone| has_phone_digit_count(phone) && found(IdentifierMatch::Phone(phone)))
+        && find_whole_matches(&PHONE, text)
+            .any(|phone| has_phone_digit_count(phone) && found(IdentifierMatch::Phone(phone)))
 }
 
 /// Calls `found` for each IBAN until it returns `true`.

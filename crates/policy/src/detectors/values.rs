@@ -6,7 +6,7 @@ use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use data_encoding::BASE64;
 
-use super::field::{decode_text, decode_scalar_text};
+use super::field::{decode_scalar_text, decode_text};
 use super::names::{find_host_names, has_known_file_extension, list_spellings};
 use super::phrases::Phrase;
 use super::text::{IdentifierMatch, decode_variants, scan_identifiers};

@@ -237,8 +237,9 @@ impl EngineBuilder {
     /// also `permit` `relay` and `label`. It may not `forbid` `oblige` or `label`, which would lift an obligation or a stricter
     /// default label.
     fn check_only_restricts(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
-        let touches =
-            |action: &str| includes_action(&policy.action_constraint(), &self.engine.entity_builder.build_action_uid(action));
+        let touches = |action: &str| {
+            includes_action(&policy.action_constraint(), &self.engine.entity_builder.build_action_uid(action))
+        };
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.has_only_action(policy, action));
 
         let is_allowed = match (bundle.layer, policy.effect()) {

@@ -235,7 +235,10 @@ impl Slot {
 }
 
 /// Returns each statement with its hash and salt. Empty ones pad the list to a power of two, to hide their number.
-fn build_padded_salted_leaves(seed: &Blinding, statements: Vec<SlotStatement>) -> Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> {
+fn build_padded_salted_leaves(
+    seed: &Blinding,
+    statements: Vec<SlotStatement>,
+) -> Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> {
     let padded_count = statements.len().next_power_of_two();
     let mut statements = statements.into_iter();
     let mut leaves = Vec::with_capacity(padded_count);

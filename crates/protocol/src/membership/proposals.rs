@@ -133,7 +133,12 @@ impl ProposalMessage {
     }
 
     /// Lists every roster of `chain`, and includes those that are not `known` to the other side and fit the budget.
-    fn announce_and_attach_rosters(&mut self, chain: &RosterChain, known: &BTreeSet<RosterDigest>, budget: &mut ContentBudget) {
+    fn announce_and_attach_rosters(
+        &mut self,
+        chain: &RosterChain,
+        known: &BTreeSet<RosterDigest>,
+        budget: &mut ContentBudget,
+    ) {
         for roster in chain.iter() {
             self.known_rosters.insert(roster.digest());
             if !known.contains(&roster.digest()) && budget.add_and_check_limit(codec::encode(roster.signed()).len()) {

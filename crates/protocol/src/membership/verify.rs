@@ -34,7 +34,13 @@ pub fn verify_founding(
 
     let digest = roster_digest(&signed.body);
     let all = body.officers.len();
-    verify_quorum_signatures(signed, &roster_signing_bytes(&consortium, body.version, &digest), &body.officers, all, verifier)?;
+    verify_quorum_signatures(
+        signed,
+        &roster_signing_bytes(&consortium, body.version, &digest),
+        &body.officers,
+        all,
+        verifier,
+    )?;
 
     Ok(VerifiedRoster::new(body, signed.clone(), digest, consortium))
 }

@@ -149,7 +149,13 @@ struct RegionProgress {
 
 impl RegionProgress {
     /// Advances over a unit's own leaf and those of its attributes, and hashes the wanted ones.
-    fn hash_wanted_unit_leaves(&mut self, hasher: &mut LeafHasher, unit: &Unit, marking: &[u8], is_wanted: &mut dyn FnMut() -> bool) {
+    fn hash_wanted_unit_leaves(
+        &mut self,
+        hasher: &mut LeafHasher,
+        unit: &Unit,
+        marking: &[u8],
+        is_wanted: &mut dyn FnMut() -> bool,
+    ) {
         if is_wanted() {
             self.hash_and_push_leaf(hasher, &build_unit_leaf(unit, marking));
         }

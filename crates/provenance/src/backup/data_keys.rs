@@ -142,7 +142,11 @@ pub(super) fn copy_kek_and_segments(from: &Path, to: &Path) -> Result<()> {
     if kek.is_file() { copy_synced(&kek, &to.join(crate::erasure::KEK)) } else { Ok(()) }
 }
 
-fn do_segments_supersede(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<Option<Vec<u8>>>) -> Result<bool> {
+fn do_segments_supersede(
+    newer: &Path,
+    older: &Path,
+    read_older: impl Fn(&Path) -> Result<Option<Vec<u8>>>,
+) -> Result<bool> {
     let mut compared = false;
     let mut damaged = false;
     for (number, path) in segments::list(older)? {
@@ -150,7 +154,10 @@ fn do_segments_supersede(newer: &Path, older: &Path, read_older: impl Fn(&Path) 
             damaged = true;
             continue;
         };
-        if !segments::can_replace_without_key_loss(&read_if_present(&segments::path(newer, number))?.unwrap_or_default(), &old) {
+        if !segments::can_replace_without_key_loss(
+            &read_if_present(&segments::path(newer, number))?.unwrap_or_default(),
+            &old,
+        ) {
             return Ok(false);
         }
         compared = true;

@@ -172,8 +172,10 @@ impl UnitReader {
         let batch = Vec::from_iter(self.unread.drain(..count));
         let keys = Vec::from_iter(batch.iter().map(|(_, chunk)| self.id.chunk_key(chunk.0)));
         for ((location, chunk), row) in batch.into_iter().zip(self.db.get_many(Cf::Chunk, &keys)?) {
-            let records =
-                self.manifest.segment(location)?.decrypt_chunk_to_records(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
+            let records = self
+                .manifest
+                .segment(location)?
+                .decrypt_chunk_to_records(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
             self.loaded.insert(chunk, records);
         }
         Ok(())

@@ -186,7 +186,9 @@ impl ViewSurvey {
         let outcome = split(stored, |bytes| {
             let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
             match new_units.get(position) {
-                Some(Some(unit)) => writer.add_unit_and_flush_chunk(batch, *unit, summary.shape, bytes).map_err(io::Error::other),
+                Some(Some(unit)) => {
+                    writer.add_unit_and_flush_chunk(batch, *unit, summary.shape, bytes).map_err(io::Error::other)
+                }
                 // A shared unit is already stored.
                 _ => Ok(()),
             }
@@ -239,7 +241,13 @@ struct UnitWriter<'a> {
 
 impl UnitWriter<'_> {
     /// Compresses a unit into its chunk. Encrypts and writes the chunk once it is complete.
-    fn add_unit_and_flush_chunk(&mut self, batch: &mut Batch<'_>, unit: NewUnit, shape: Option<u64>, bytes: &[u8]) -> Result<()> {
+    fn add_unit_and_flush_chunk(
+        &mut self,
+        batch: &mut Batch<'_>,
+        unit: NewUnit,
+        shape: Option<u64>,
+        bytes: &[u8],
+    ) -> Result<()> {
         let NewUnit { location, element_units } = unit;
         let template = shape.and_then(|shape| self.intern_template(shape));
         let segment = self.manifest.segment(location)?;

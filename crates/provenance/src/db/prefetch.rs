@@ -22,6 +22,8 @@ impl Prefetch {
 impl Db {
     pub(crate) fn prefetch(&self, cf: Cf, prefixes: impl Iterator<Item = impl AsRef<[u8]>>) -> Prefetch {
         let prefixes = prefixes.map(|prefix| prefix.as_ref().to_vec());
-        Prefetch(Vec::from_iter(self.postgres_databases().and_then(|databases| databases.main.prefetch(cf.name(), prefixes))))
+        Prefetch(Vec::from_iter(
+            self.postgres_databases().and_then(|databases| databases.main.prefetch(cf.name(), prefixes)),
+        ))
     }
 }

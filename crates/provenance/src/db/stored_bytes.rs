@@ -66,7 +66,11 @@ impl Db {
 
 impl Batch<'_> {
     /// Reads in one round trip which of these keys already have a chunked value, which [`Batch::put_stored_bytes`] needs to know.
-    pub(crate) fn cache_keys_without_pieces(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
+    pub(crate) fn cache_keys_without_pieces(
+        &mut self,
+        cf: Cf,
+        keys: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<()> {
         if self.db().postgres_databases().is_some() {
             let keys = keys.map(|key| large_value_key(cf, key)).collect::<Result<Vec<_>>>()?;
             let absent = self.db().get_many(Cf::Large, &keys)?.into_iter().zip(keys).filter(|(row, _)| row.is_none());

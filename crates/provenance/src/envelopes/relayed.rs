@@ -227,7 +227,9 @@ impl Envelopes {
     }
 
     fn sum_relayed_bytes(&self) -> Result<u64> {
-        self.scan_stored_envelope_expiries().map(|row| row.map(|(_, len)| parse_trailing_number(&len).unwrap_or(0))).sum()
+        self.scan_stored_envelope_expiries()
+            .map(|row| row.map(|(_, len)| parse_trailing_number(&len).unwrap_or(0)))
+            .sum()
     }
 
     /// One row per relayed envelope whose bytes are stored, oldest first.

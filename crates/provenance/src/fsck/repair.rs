@@ -133,7 +133,11 @@ impl Store {
     }
 
     /// Recreates lost counters and log records, and deletes incomplete values. Returns a finding if that loses queued data.
-    fn repair_metadata_and_incomplete_values(&mut self, plan: &FsckOptions<'_>, may_lack_counters: bool) -> Result<Option<StoreFinding>> {
+    fn repair_metadata_and_incomplete_values(
+        &mut self,
+        plan: &FsckOptions<'_>,
+        may_lack_counters: bool,
+    ) -> Result<Option<StoreFinding>> {
         if may_lack_counters {
             self.restart_lost_counters()?;
         }

@@ -34,7 +34,10 @@ impl PieceSplitter {
     }
 
     /// Returns the last piece, or the whole value if it was never split.
-    pub(crate) fn flush_and_take_last_piece(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn flush_and_take_last_piece(
+        mut self,
+        mut piece: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<Zeroizing<Vec<u8>>> {
         // More than one piece remains only if a write failed and was not retried.
         while self.is_split && self.buffer.len() > PIECE_BYTES {
             self.emit_piece(&mut piece)?;

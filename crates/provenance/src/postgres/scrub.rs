@@ -67,7 +67,8 @@ fn scrub_requested_tables(writer: &PgWriter, requests: &[ScrubRequest]) -> Resul
 
     let by_family = group_by_known_family(requests);
     let connection = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?;
-    let unfinished = connection.run_job_with_timeout(TIMEOUT, move |session| rewrite_tables_and_recycle_wal(session, &by_family))?;
+    let unfinished =
+        connection.run_job_with_timeout(TIMEOUT, move |session| rewrite_tables_and_recycle_wal(session, &by_family))?;
     drop(connection);
 
     // The requests for unfinished tables stay, for the next attempt.

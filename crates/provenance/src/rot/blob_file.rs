@@ -26,7 +26,10 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
             return fixes;
         }
         let data_at = at + RECORD_HEADER_BYTES;
-        let Some(data) = parse_record_data_len(lengths).and_then(|len| bytes.get(data_at..data_at.checked_add(len)?)) else { break };
+        let Some(data) = parse_record_data_len(lengths).and_then(|len| bytes.get(data_at..data_at.checked_add(len)?))
+        else {
+            break;
+        };
         fixes.extend(find_wrong_byte(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
         at = data_at + data.len();
     }

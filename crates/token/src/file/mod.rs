@@ -89,7 +89,12 @@ impl KeyStore for FileKeyStore {
     }
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        signature_check::normalise_and_verify_p384(name, &self.p384(name)?, message, &self.sign(name, KeyKind::P384, message)?)
+        signature_check::normalise_and_verify_p384(
+            name,
+            &self.p384(name)?,
+            message,
+            &self.sign(name, KeyKind::P384, message)?,
+        )
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {

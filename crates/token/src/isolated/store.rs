@@ -298,7 +298,8 @@ impl KeyStore for IsolatedKeyStore {
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         let public = self.p384(name)?;
         let raw = self.call_and_record_health(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
-        signature_check::normalise_and_verify_p384(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
+        signature_check::normalise_and_verify_p384(name, &public, message, &raw)
+            .inspect_err(|_| self.evict_public_key(name))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {

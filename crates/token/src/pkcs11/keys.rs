@@ -142,7 +142,12 @@ impl TokenCall<'_> {
     /// A token may ignore the attributes that we ask for, and for example make the key extractable. The new key is
     /// therefore checked like any other, and destroyed again if it fails for a reason that no retry can cure.
     /// `profile` has the settings for this device.
-    pub(crate) fn generate_and_check_key(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
+    pub(crate) fn generate_and_check_key(
+        &self,
+        name: &KeyName,
+        kind: KeyKind,
+        profile: &DeviceProfile,
+    ) -> AttemptResult<()> {
         // PKCS#11 allows several keys with one name, so we have to prevent that ourselves.
         if self.has_key_object(name)? {
             return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));

@@ -7,7 +7,9 @@ use clap::Args;
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, build_designation_evidence, parse_country};
+use cresset_hub::lifecycle::enrol::request::{
+    self as requests, EnrolmentParams, build_designation_evidence, parse_country,
+};
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
@@ -111,8 +113,12 @@ pub(super) fn create_keys_and_enrolment_request(
 
     // Open the key device (token). `is_in_file` says whether the chosen recovery key is in the file at hand.
     let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
-    let (recovery_key, is_in_file) =
-        recovery_key::find_or_create_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
+    let (recovery_key, is_in_file) = recovery_key::find_or_create_recovery_key(
+        &data_dir,
+        &arguments.recovery_key_out,
+        arguments.replace_recovery_key,
+        now,
+    )?;
 
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();

@@ -44,7 +44,11 @@ impl Hub {
             let same = root == Some(request.root);
             same.then(|| LeafPath::of(&volume, request.index, request.size).ok())?
         });
-        self.send_possibly_tampered_message(environment, to, SimMessage::Path(Box::new((request.log, request.index, path))));
+        self.send_possibly_tampered_message(
+            environment,
+            to,
+            SimMessage::Path(Box::new((request.log, request.index, path))),
+        );
     }
 
     fn has_evidence_leaf(&self, environment: &SimEnvironment, share: &[u8]) -> bool {

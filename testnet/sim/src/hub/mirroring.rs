@@ -54,7 +54,9 @@ impl Hub {
 
             // The start-up check: before it signs, a hub asks how much of its own log the peers hold.
             SimMessage::AskCheckpoint => self.serve_checkpoint(environment, from),
-            SimMessage::Checkpoint(Some(head)) => self.check_and_report_own_head(environment, peer, head.signed.clone()),
+            SimMessage::Checkpoint(Some(head)) => {
+                self.check_and_report_own_head(environment, peer, head.signed.clone())
+            }
             SimMessage::Checkpoint(None) => {
                 self.notify_writers(environment, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
             }
@@ -103,7 +105,12 @@ impl Hub {
     }
 
     /// Passes signed notes to the sync engine.
-    fn pass_notes_to_sync_engine(&mut self, environment: &SimEnvironment, from: HubNo, notes: &[(HubNo, Arc<ReleasedHead>)]) {
+    fn pass_notes_to_sync_engine(
+        &mut self,
+        environment: &SimEnvironment,
+        from: HubNo,
+        notes: &[(HubNo, Arc<ReleasedHead>)],
+    ) {
         let notes = notes.iter().map(|(log, head)| (log.log_id(), head.note.clone())).collect();
         self.notify_sync_engine(environment, SyncEngineInput::Notes { from: from.id(), notes });
     }
@@ -176,14 +183,26 @@ impl Hub {
             SyncEngineOutput::AskHeads(peer) => {
                 self.request_checkpoint_if_signing_blocked(environment, HubNo::from_hub_id(&peer));
                 let question = self.holdings.refresh_digest();
-                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskHeads(Box::new(question)));
+                self.send_possibly_tampered_message(
+                    environment,
+                    HubNo::from_hub_id(&peer),
+                    SimMessage::AskHeads(Box::new(question)),
+                );
             }
             SyncEngineOutput::AskNotes { peer, wanted } => {
-                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskNotes(wanted.into()));
+                self.send_possibly_tampered_message(
+                    environment,
+                    HubNo::from_hub_id(&peer),
+                    SimMessage::AskNotes(wanted.into()),
+                );
             }
             SyncEngineOutput::Fetch { peer, log, from, to, head } => {
                 let request = EntriesRequest { log: HubNo::from_log_id(&log), from, to, head };
-                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
+                self.send_possibly_tampered_message(
+                    environment,
+                    HubNo::from_hub_id(&peer),
+                    SimMessage::AskEntries(Box::new(request)),
+                );
             }
 
             // Verified data goes to our copy of that log, or to the writer if it is about our own log.
@@ -197,7 +216,11 @@ impl Hub {
             }
             SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                 let request = PathRequest { log: HubNo::from_log_id(&log), index, size, root };
-                self.send_possibly_tampered_message(environment, HubNo::from_hub_id(&peer), SimMessage::AskPath(Box::new(request)));
+                self.send_possibly_tampered_message(
+                    environment,
+                    HubNo::from_hub_id(&peer),
+                    SimMessage::AskPath(Box::new(request)),
+                );
             }
             SyncEngineOutput::Convicted { at, evidence } => self.store_evidence(at, *evidence),
             SyncEngineOutput::Testify(evidence) => self.append_evidence_if_new(environment, *evidence),
@@ -346,7 +369,11 @@ impl Hub {
             let range = request.from.0..request.to.0;
             let packages = environment.read_archive(request.log).encode_packages(branch, range, request.head);
             for bytes in packages {
-                self.send_possibly_tampered_message(environment, to, SimMessage::Package(Box::new((request.log, bytes))));
+                self.send_possibly_tampered_message(
+                    environment,
+                    to,
+                    SimMessage::Package(Box::new((request.log, bytes))),
+                );
             }
         }
         self.send_possibly_tampered_message(environment, to, SimMessage::EntriesEnd(request.log));

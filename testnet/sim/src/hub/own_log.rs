@@ -155,7 +155,9 @@ impl Hub {
         let now = self.now;
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) else { return };
         match recovery.begin_next_request(no, now) {
-            Some(request) => self.send_possibly_tampered_message(environment, from, SimMessage::AskEntries(Box::new(request))),
+            Some(request) => {
+                self.send_possibly_tampered_message(environment, from, SimMessage::AskEntries(Box::new(request)))
+            }
             None => self.finish_recovery(environment),
         }
     }

@@ -10,7 +10,11 @@ use crate::load::hubs::PUBLISHER;
 use crate::load::{catalogue, console};
 use crate::story::StepReporter;
 
-pub(super) fn benchmark_console_on_pool(pair: &mut HubPair<'_>, events: usize, catalogues: &[PathBuf]) -> Result<Vec<Figure>> {
+pub(super) fn benchmark_console_on_pool(
+    pair: &mut HubPair<'_>,
+    events: usize,
+    catalogues: &[PathBuf],
+) -> Result<Vec<Figure>> {
     pair.network.stop_hub(RECIPIENT)?;
     pair.wait_until_idle(PUBLISHER)?;
     catalogue::import_and_measure_memory(pair.network.hub(PUBLISHER), None, catalogues)?;

@@ -94,8 +94,9 @@ fn publish_and_watch_disk(pair: &mut HubPair<'_>, values: usize, editions: Range
         check_block_list(pair, values, number)?;
         for (hub, max) in pair.network.hubs().zip(&mut disk_max) {
             // A running hub may delete a file while it is being counted.
-            let size =
-                poll_until_some("the disk usage", DEADLINE, || disk::measure_directory_bytes(&hub.site.data_directory()).map(Some))?;
+            let size = poll_until_some("the disk usage", DEADLINE, || {
+                disk::measure_directory_bytes(&hub.site.data_directory()).map(Some)
+            })?;
             *max = size.max(*max);
         }
     }

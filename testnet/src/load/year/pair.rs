@@ -144,11 +144,13 @@ impl<'a> HubPair<'a> {
     }
 
     pub(super) fn read_peak_mib(&self, hub: usize) -> Result<f64> {
-        Ok(self.network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read a hub's memory")? as f64)
+        Ok(self.network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read a hub's memory")?
+            as f64)
     }
 
     pub(super) fn read_cpu_ms(&self, hub: usize) -> Result<f64> {
-        Ok(self.network.pid(hub).and_then(figures::read_cpu_seconds).context("cannot read a hub's processor time")? * 1e3)
+        Ok(self.network.pid(hub).and_then(figures::read_cpu_seconds).context("cannot read a hub's processor time")?
+            * 1e3)
     }
 }
 

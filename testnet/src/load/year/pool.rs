@@ -25,10 +25,16 @@ pub(super) fn fill_and_measure_overhead(pair: &mut HubPair<'_>, count: usize) ->
     let cpu_before = [pair.read_cpu_ms(PUBLISHER)?, pair.read_cpu_ms(RECIPIENT)?];
     let json_mb = fill_pool(pair, count)? as f64 / 1e6;
 
-    let mut figures =
-        vec![Figure::new("sent between the hubs", pair.read_transferred_kb()? / 1e3, " MB").with_reference(json_mb, "of JSON")];
+    let mut figures = vec![
+        Figure::new("sent between the hubs", pair.read_transferred_kb()? / 1e3, " MB")
+            .with_reference(json_mb, "of JSON"),
+    ];
     for (hub, role) in ROLES.iter().enumerate() {
-        figures.push(Figure::new(format!("processor time, {role}"), (pair.read_cpu_ms(hub)? - cpu_before[hub]) / 1e3, " s"));
+        figures.push(Figure::new(
+            format!("processor time, {role}"),
+            (pair.read_cpu_ms(hub)? - cpu_before[hub]) / 1e3,
+            " s",
+        ));
         figures.push(Figure::new(format!("peak memory, {role}"), pair.read_peak_mib(hub)?, " MiB"));
     }
 
@@ -56,7 +62,8 @@ fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
 
     telemetry::send_batches_and_wait(pair, telemetry::BATCH_EVENTS)?;
     let site = pair.network.hub(PUBLISHER).site;
-    let automated = events::publish_in_batches(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
+    let automated =
+        events::publish_in_batches(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
     pair.publish_and_await_delivery(count - reports, |pair| pair.runtime.block_on(automated))?;
     pair.wait_for_extracts()?;
     Ok(json_bytes.get())

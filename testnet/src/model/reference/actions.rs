@@ -104,7 +104,9 @@ impl ObjectState {
             _ if self.is_withdrawn => None,
             Action::AddRecipient => self.republish_with_added_recipient(situation),
             Action::Note => self.record_partner_text(Content::Note, Some(first), situation).map(Operation::Note),
-            Action::Comment => self.record_partner_text(Content::Comment, Some(first), situation).map(Operation::Comment),
+            Action::Comment => {
+                self.record_partner_text(Content::Comment, Some(first), situation).map(Operation::Comment)
+            }
             Action::CaseEntry => self.add_to_case(first, situation),
             Action::FalsePositive => self.report_false_positive(first, situation),
 
@@ -141,7 +143,8 @@ impl ObjectState {
         let has_erasure = self.erased.iter().any(|(member, _)| *member == Member::At);
         let has_feed_ended = self.object.format == Format::List && is_lost_without_trace && has_erasure;
 
-        (can_edit && !has_feed_ended) || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share)
+        (can_edit && !has_feed_ended)
+            || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share)
     }
 
     /// Makes a version with a new TLP:RED value.
@@ -407,7 +410,12 @@ impl ObjectState {
             && self.decide_visibility_in_current_version(value, reader, situation) == Visibility::Must
     }
 
-    fn record_partner_text(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
+    fn record_partner_text(
+        &mut self,
+        content: Content,
+        quoted: Option<Marker>,
+        situation: &Situation,
+    ) -> Option<String> {
         let author = self.object.partner;
         let label = self.current.strictest_label_at(author)?;
         some_if(label < Label::Red && situation.can_receive_from_origin(author))?;

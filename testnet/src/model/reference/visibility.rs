@@ -94,7 +94,12 @@ impl ObjectState {
     }
 
     /// A later version replaces the earlier ones everywhere (`docs/reference/publishing.md`).
-    pub(super) fn decide_visibility_in_current_version(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+    pub(super) fn decide_visibility_in_current_version(
+        &self,
+        marker: Marker,
+        reader: Reader,
+        situation: &Situation,
+    ) -> Visibility {
         let Some(value) = self.current.values.get(&marker) else { return Visibility::MustNot };
         if self.is_withdrawn || !self.current.allows(reader, value.label, situation.now) {
             return Visibility::MustNot;

@@ -150,7 +150,12 @@ fn find_known_reason(reasons: &[(&str, &'static str)], message: &str) -> Result<
 }
 
 /// Compares a file with the other hub's copy. If units are held, the publisher's copy must be equal, and the other hub have the rest.
-async fn verify_copy_and_classify_outcome(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
+async fn verify_copy_and_classify_outcome(
+    network: &Network<'_>,
+    format: &str,
+    path: &Path,
+    object: &Object,
+) -> Result<&'static str> {
     let outcome = find_first_hold_reason(object)?.unwrap_or(EQUAL);
     if object.released_unit_count() == 0 {
         ensure!(outcome != EQUAL, "nothing of it is released");

@@ -46,7 +46,8 @@ pub(crate) fn run_private_matching_scenario(directory: &Path) -> Result<()> {
     println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
     let hubs = story.run_step("Create a consortium", || Consortium::create_and_start("hubs", &programs, &topology))?;
 
-    let mut scenario = MatchingScenario { story: &story, directory, hubs, indicators: indicators::load_or_generate_indicators()? };
+    let mut scenario =
+        MatchingScenario { story: &story, directory, hubs, indicators: indicators::load_or_generate_indicators()? };
     let object = story.run_step("Two hubs consent, and offer values", || scenario.set_up_and_check_offers())?;
     let query = story.run_step("The results equal a plain intersection", || scenario.query_all_and_check_matches())?;
     story.run_step("The holders learn none of the queried values", || scenario.check_holders_learn_nothing(&query))?;
@@ -54,7 +55,9 @@ pub(crate) fn run_private_matching_scenario(directory: &Path) -> Result<()> {
     story.run_step("A withdrawn value stops matching", || scenario.test_withdrawn_value_stops_matching(&object))?;
     story.run_step("Estonia is away, and then approves each query", || scenario.test_delayed_answers())?;
     story.run_step("A quota outlasts a crash", || scenario.test_quota_survives_crash())?;
-    story.run_step("The auditor sees who asked whom, and no value", || scenario.test_audit_hides_queried_values(&query))?;
+    story.run_step("The auditor sees who asked whom, and no value", || {
+        scenario.test_audit_hides_queried_values(&query)
+    })?;
     scenario.hubs.network.stop_all()
 }
 
@@ -90,8 +93,9 @@ impl MatchingScenario<'_> {
     /// Has `holder` publish every `stride`th indicator in the spelling `variant`, and offer them for matching.
     fn publish_and_offer_indicators(&mut self, holder: usize, stride: usize, variant: usize) -> Result<()> {
         let hub = self.hubs.hub(holder);
-        let values =
-            Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.format_spelling_variant(variant)));
+        let values = Vec::from_iter(
+            self.indicators_by_stride(stride).map(|indicator| indicator.format_spelling_variant(variant)),
+        );
         matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
 
         // The restart loads the new configuration. Austria, which will ask, then fetches the offer.
@@ -117,8 +121,9 @@ impl MatchingScenario<'_> {
     fn query_all_and_check_matches(&self) -> Result<Query> {
         let file = self.directory.join("asked.txt");
         // Vary the spelling at a different period than the holders, to cover every combination.
-        let spellings =
-            Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.format_spelling_variant(n / 6)));
+        let spellings = Vec::from_iter(
+            self.indicators.iter().enumerate().map(|(n, indicator)| indicator.format_spelling_variant(n / 6)),
+        );
         std::fs::write(&file, spellings.join("\n"))?;
 
         let query = self.send_query(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
@@ -164,8 +169,10 @@ impl MatchingScenario<'_> {
     /// decrypts.
     fn check_holders_learn_nothing(&self, query: &Query) -> Result<()> {
         let needles = self.directory.join("needles.txt");
-        let spellings =
-            self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.format_spelling_variant(variant)));
+        let spellings = self
+            .indicators
+            .iter()
+            .flat_map(|indicator| [0, 1, 2].map(|variant| indicator.format_spelling_variant(variant)));
         std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
         let unheld = self.check_searches_and_pick_unheld(query, &needles)?;
 

@@ -13,7 +13,11 @@ const COLLECTS: (&str, &str) = ("intelmq_collects.py", include_str!("../../../cl
 const EXCHANGES: (&str, &str) = ("intelmq_exchanges.py", include_str!("../../../clients/intelmq_exchanges.py"));
 
 /// Sends at the client's hub and collects at the other, which has published the event of all layers.
-pub(super) fn test_exchange_between_hubs(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
+pub(super) fn test_exchange_between_hubs(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    other_hub: &Hub<'_>,
+) -> Result<()> {
     let sender = add_account(&client.hub, "output@hub.example", "--kind organisation --publishes")?;
     let collector = add_account(other_hub, "collector@other.example", "--kind organisation --read-only")?;
     let (url, ca) = api_url_and_certificate(other_hub);

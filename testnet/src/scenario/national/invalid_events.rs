@@ -28,7 +28,8 @@ pub(super) fn test_invalid_events_load(
     };
     let writer = account(&client.hub, "--kind organisation --publishes")?;
     let reader = account(elsewhere, "--kind organisation")?;
-    let InvalidEventsScriptOutput { loaded } = client.run_script(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
+    let InvalidEventsScriptOutput { loaded } =
+        client.run_script(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
     story.print_text(&format!("PyMISP loaded {loaded} results."));
     Ok(())
 }

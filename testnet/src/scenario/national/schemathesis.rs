@@ -75,7 +75,9 @@ pub(super) fn run_schemathesis(story: &StepReporter, python: &Path, hub: &Hub<'_
 
 /// Checks that the hub still accepts the key of the account `name`.
 fn check_key_is_valid(runtime: &Runtime, client: &Client, name: &str) -> Result<()> {
-    let status = runtime.block_on(async { client.build_authenticated_request(Method::GET, "accounts/assets").send().await })?.status();
+    let status = runtime
+        .block_on(async { client.build_authenticated_request(Method::GET, "accounts/assets").send().await })?
+        .status();
     let is_valid = status.is_success() || status == StatusCode::TOO_MANY_REQUESTS;
     ensure!(is_valid, "the key of {name} gets {status}, so the calls with it test little");
     Ok(())

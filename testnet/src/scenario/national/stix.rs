@@ -21,13 +21,18 @@ const READERS: [(&str, &str, &[&str]); 3] = [
     ("stix@shop.example", "--kind constituent", &["clear", "green"]),
 ];
 
-pub(super) fn test_reading_stix_bundles(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+pub(super) fn test_reading_stix_bundles(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    events: &Events,
+) -> Result<()> {
     let schemas = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(SCHEMAS);
     if !schemas.is_dir() {
         return skip_check_unless_required("the schemas of STIX 2.1", "data");
     }
 
-    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_with_expectations(&client.hub, name, options, sees));
+    let accounts =
+        READERS.iter().map(|(name, options, sees)| add_reader_with_expectations(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
         "event": events.layered,

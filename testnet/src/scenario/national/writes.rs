@@ -37,7 +37,11 @@ struct Contribution {
     organisation: String,
 }
 
-pub(super) fn test_edits_contributions_and_pushes(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn test_edits_contributions_and_pushes(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    elsewhere: &Hub<'_>,
+) -> Result<()> {
     let constituent = add_constituent(&client.hub)?;
     test_event_editing(client, elsewhere, &constituent)?;
     story.print_text(
@@ -99,6 +103,7 @@ fn replay_server_push(story: &StepReporter, client: &PythonClientRunner<'_>) -> 
 
 fn add_constituent(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
     let options = ["--organisation", CONSTITUENT, "--kind", "constituent", "--contributes"];
-    let output = hub.run_cli(&[["--json", "account", "add", "soc@grid.example"].as_slice(), &options].concat(), &[0])?;
+    let output =
+        hub.run_cli(&[["--json", "account", "add", "soc@grid.example"].as_slice(), &options].concat(), &[0])?;
     serde_json::from_slice(&output.stdout).context("no key for the constituent")
 }

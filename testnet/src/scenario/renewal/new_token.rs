@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::token;
-use crate::topology::{keystore_toml, create_directory_with_pin};
+use crate::topology::{create_directory_with_pin, keystore_toml};
 
 const TOKEN_LABEL: &str = "second-token";
 const LOG_KEYS: (&str, &str) = CHANGES[0];

@@ -68,7 +68,9 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
 
     /// Only `db/` comes from the backup, as the guide says.
     pub(super) fn test_restoring_old_database(&mut self, victim: usize) -> Result<String> {
-        self.test_recovery_from_stale_backup(victim, |backup, data| disk::replace_directory_with_copy(&backup.join("db"), &data.join("db")))
+        self.test_recovery_from_stale_backup(victim, |backup, data| {
+            disk::replace_directory_with_copy(&backup.join("db"), &data.join("db"))
+        })
     }
 
     /// Restores the fence together with the database, so that only a peer can detect the rollback.
@@ -76,7 +78,11 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         self.test_recovery_from_stale_backup(victim, disk::replace_directory_with_copy)
     }
 
-    fn test_recovery_from_stale_backup(&mut self, victim: usize, restore: impl Fn(&Path, &Path) -> Result<()>) -> Result<String> {
+    fn test_recovery_from_stale_backup(
+        &mut self,
+        victim: usize,
+        restore: impl Fn(&Path, &Path) -> Result<()>,
+    ) -> Result<String> {
         let backup = self.take_cold_backup(victim)?;
         let before = self.publish_test_events(victim)?;
         self.network.wait_until_synchronised()?;
@@ -124,7 +130,11 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     }
 
     /// The hub publishes again, everybody holds the same logs, and nothing acknowledged before is lost.
-    pub(super) fn publish_and_check_nothing_lost(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
+    pub(super) fn publish_and_check_nothing_lost(
+        &mut self,
+        victim: usize,
+        before: &AcknowledgedPublishes,
+    ) -> Result<()> {
         let after = self.publish_test_events(victim)?;
         self.network.wait_until_synchronised()?;
         crash::check_acknowledged_data_present(self.network, victim, before)?;
@@ -138,7 +148,12 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
 }
 
 /// Publishes a few small events, and fails unless they are acknowledged.
-pub(super) fn publish_test_events(network: &Network<'_>, n: usize, directory: &Path, name: &str) -> Result<AcknowledgedPublishes> {
+pub(super) fn publish_test_events(
+    network: &Network<'_>,
+    n: usize,
+    directory: &Path,
+    name: &str,
+) -> Result<AcknowledgedPublishes> {
     let mut promises = AcknowledgedPublishes::default();
     for file in crash::write_events(directory, name, EVENTS)? {
         promises.objects.extend(network.hub(n).publish(&file, &["--lane", "urgent"])?.objects);

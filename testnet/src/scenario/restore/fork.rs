@@ -111,8 +111,9 @@ fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Resul
     network.stop_all()?;
     disk::replace_directory_with_copy(&backup, &data)?;
     network.start_stopped_hub(VICTIM)?;
-    network
-        .wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.fetch_status()?.gate == "open").then_some(())))?;
+    network.wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| {
+        Ok((hub.fetch_status()?.gate == "open").then_some(()))
+    })?;
     let orphaned = publish_test_events(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
 
     restart_peers_until_fork_is_noticed(topology, network)?;

@@ -22,7 +22,11 @@ pub(super) struct BackedUpPublishes {
 
 impl RestoreScenario<'_, '_, '_> {
     /// A hub publishes, and the clock skips to the next ten-minute slot: after it all its private openings are at other hubs.
-    pub(super) fn publish_and_await_peer_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<BackedUpPublishes> {
+    pub(super) fn publish_and_await_peer_backup(
+        &mut self,
+        victim: usize,
+        clock: &ShiftedClock,
+    ) -> Result<BackedUpPublishes> {
         let story = self.story;
         story.run_step("Ten minutes later, other hubs have a backup of the private openings", || {
             let objects = self.publish_test_events(victim)?;

@@ -55,7 +55,12 @@ impl RestoreScenarioPart {
 }
 
 /// Runs the selected parts, repeating each failure `rounds` times.
-pub(crate) fn run_restore_scenario(directory: &Path, rounds: usize, seed: u64, only: &[RestoreScenarioPart]) -> Result<()> {
+pub(crate) fn run_restore_scenario(
+    directory: &Path,
+    rounds: usize,
+    seed: u64,
+    only: &[RestoreScenarioPart],
+) -> Result<()> {
     // Disks are under test here, not tokens.
     let programs = Programs::locate_without_token()?;
     let story = StepReporter::new();
@@ -122,9 +127,15 @@ fn run_part(
 ) -> Result<()> {
     use RestoreScenarioPart::*;
     match part {
-        Database => scenario.apply_failure_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::test_restoring_old_database),
-        Directory => scenario.apply_failure_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::test_restoring_old_directory),
-        SecondNode => scenario.apply_failure_to_random_hubs(SECOND_NODE, rounds, RestoreScenario::test_second_node_takeover),
+        Database => {
+            scenario.apply_failure_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::test_restoring_old_database)
+        }
+        Directory => {
+            scenario.apply_failure_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::test_restoring_old_directory)
+        }
+        SecondNode => {
+            scenario.apply_failure_to_random_hubs(SECOND_NODE, rounds, RestoreScenario::test_second_node_takeover)
+        }
         Everybody => {
             scenario.apply_failure_to_random_hubs(EVERYBODY, rounds, RestoreScenario::test_recovery_after_total_crash)
         }

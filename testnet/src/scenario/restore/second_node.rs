@@ -61,7 +61,8 @@ impl RestoreScenario<'_, '_, '_> {
 
     /// Creates a copy of the hub from a backup, on different ports.
     fn clone_hub_from_backup(&mut self, victim: usize, backup: &Path) -> Result<HubSite> {
-        let twin = self.topology.hubs[victim].clone_with_directory_and_ports(self.topology.root.join(self.next_unique_name("twin")))?;
+        let twin = self.topology.hubs[victim]
+            .clone_with_directory_and_ports(self.topology.root.join(self.next_unique_name("twin")))?;
         std::fs::rename(backup, &twin.directory)?;
         token::write_configuration(&token::configuration_file(&twin.directory), &[&twin.directory])?;
         twin.write_config(&self.programs.softtoken)?;

@@ -78,7 +78,8 @@ fn run_connected_cases(
     scenario: &mut RestrictionsScenario<'_>,
     cases: &[RestrictionCase],
 ) -> Result<()> {
-    let applied = story.run_step("Back up, then apply the restrictions", || scenario.back_up_and_apply_cases(cases, "first"))?;
+    let applied =
+        story.run_step("Back up, then apply the restrictions", || scenario.back_up_and_apply_cases(cases, "first"))?;
     let later = scenario.network.hub(AT).publish(&scenario.directory.join("later.json"), &[])?;
 
     // A contribution stays visible to the organisation of its author.
@@ -174,7 +175,11 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     /// Suspends Estonia, checks that Austria learns of it again after losing everything, and reinstates Estonia.
-    fn test_suspension_survives_total_loss(&mut self, officers: &Officers<'_>, cases: &[RestrictionCase]) -> Result<()> {
+    fn test_suspension_survives_total_loss(
+        &mut self,
+        officers: &Officers<'_>,
+        cases: &[RestrictionCase],
+    ) -> Result<()> {
         let file = self.directory.join("suspension");
         officers.suspend(0, &officers.topology.hubs[EE], &file)?;
         let applied = self.back_up_and_apply_cases(cases, "second")?;

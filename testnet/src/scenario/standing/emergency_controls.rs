@@ -16,7 +16,11 @@ const HERE: usize = 9;
 const BLOCKED: usize = 8;
 const DEADLINE: Duration = Duration::from_secs(60);
 
-pub(super) fn test_emergency_controls(story: &StepReporter, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
+pub(super) fn test_emergency_controls(
+    story: &StepReporter,
+    topology: &Topology,
+    network: &mut Network<'_>,
+) -> Result<()> {
     let country = &topology.hubs[BLOCKED].country;
     let (_, first) = fixture::write_small(&topology.root, "event-before-the-brake")?;
     network.hub(HERE).publish(&first, &["--lane", "urgent"])?;
@@ -86,7 +90,8 @@ fn check_orders_and_impact(network: &mut Network<'_>, country: &str) -> Result<(
 
 fn wait_for_peer_state(network: &mut Network<'_>, country: &str, expected: (&str, &str)) -> Result<()> {
     network.wait_for(HERE, &format!("{country} to be {} and {}", expected.0, expected.1), DEADLINE, |hub| {
-        let peer = hub.fetch_peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
+        let peer =
+            hub.fetch_peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
         let is_expected = (peer.standing.as_str(), peer.connection.as_str()) == expected;
         ensure!(is_expected, "it is {}, {}", peer.standing, peer.connection);
         Ok(Some(()))

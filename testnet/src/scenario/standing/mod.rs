@@ -61,7 +61,9 @@ pub(crate) fn run_membership_scenario(directory: &Path, seed: u64) -> Result<()>
     story.run_step("A suspended hub gets nothing, also after restarts", || {
         scenario.test_suspension_survives_restart(&story, &mut disconnect_times)
     })?;
-    story.run_step("Officers suspend and reinstate hubs", || scenario.suspend_and_reinstate_each_hub(&story, disconnect_times))?;
+    story.run_step("Officers suspend and reinstate hubs", || {
+        scenario.suspend_and_reinstate_each_hub(&story, disconnect_times)
+    })?;
     story.run_step("Operators stop a hub, and releases", || {
         emergency_controls::test_emergency_controls(&story, &topology, scenario.network)
     })?;
@@ -153,8 +155,11 @@ impl MembershipScenario<'_, '_> {
     fn check_session_is_limited(&mut self, victim: usize, neighbour: usize) -> Result<()> {
         let country = self.topology.hubs[victim].country.clone();
         self.network.wait_for(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
-            let peer =
-                hub.fetch_peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
+            let peer = hub
+                .fetch_peers()?
+                .into_iter()
+                .find(|peer| peer.country == country)
+                .context("the peer is not listed")?;
             ensure!(peer.standing == "suspended", "it is {}", peer.standing);
             ensure!(peer.connection != "connected", "it has a full session");
             Ok((peer.connection == "limited").then_some(()))

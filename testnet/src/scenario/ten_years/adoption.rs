@@ -21,8 +21,11 @@ const DAY_SECONDS: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 /// member, a new root and an audit.
 pub(crate) fn run_old_consortium_scenario(directory: &Path, releases: Option<&Path>) -> Result<()> {
     let release = releases.unwrap_or(Path::new("testnet/releases")).join(RELEASE);
-    let UnpackedRelease { mut topology, programs, .. } =
-        UnpackedRelease::unpack_and_configure(&Programs::locate_without_token()?, &std::path::absolute(release)?, directory)?;
+    let UnpackedRelease { mut topology, programs, .. } = UnpackedRelease::unpack_and_configure(
+        &Programs::locate_without_token()?,
+        &std::path::absolute(release)?,
+        directory,
+    )?;
     topology.hubs.push(HubSite::create(directory, "PT", "Portugal")?);
     let clock = programs.clock.as_ref().context("the programs have no clock")?;
 
@@ -31,7 +34,9 @@ pub(crate) fn run_old_consortium_scenario(directory: &Path, releases: Option<&Pa
         Consortium::adopt_unpacked_release(&programs, &topology, &story, PORTUGAL)
     })?;
     story.run_step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate_keys(&[LUXEMBOURG]))?;
-    story.run_step("Portugal joins, and gets history", || admit_portugal_and_await_history(&mut consortium, directory))?;
+    story.run_step("Portugal joins, and gets history", || {
+        admit_portugal_and_await_history(&mut consortium, directory)
+    })?;
     story
         .run_step("A new root, under which all certificates renew", || renew_under_new_root(&mut consortium, clock))?;
     story.run_step("The audit, from the first leaf", || {
@@ -73,7 +78,14 @@ fn advance_clock_and_await_audit(
     clock.skip_a_slot()?;
     let bundles = directory.join("new-bundles");
     let partner = directory.join(PARTNER_ROSTER);
-    audit::export_bundles_until_witnessed(programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
+    audit::export_bundles_until_witnessed(
+        programs,
+        &consortium.network,
+        &bundles,
+        &consortium.id,
+        until,
+        Some(&partner),
+    )?;
     story.print_text("WITNESSED.");
     Ok(())
 }

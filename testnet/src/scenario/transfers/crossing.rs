@@ -203,8 +203,9 @@ impl TransfersScenario<'_> {
         self.west.check_bundles_pass_audit(&west, &[])?;
 
         // The west's roster alone is enough to verify the origins.
-        let replay =
-            self.north.check_bundles_pass_audit(&north, &[&format!("--partner-roster={}", self.west.roster_path().display())])?;
+        let replay = self
+            .north
+            .check_bundles_pass_audit(&north, &[&format!("--partner-roster={}", self.west.roster_path().display())])?;
         let report = &replay.section("transfers")[0];
         ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
 
@@ -216,7 +217,8 @@ impl TransfersScenario<'_> {
 
     /// Checks that with the west's bundles, the auditor also finds the sender's records.
     fn check_sender_records(&self, north: &[PathBuf], west: &[PathBuf]) -> Result<()> {
-        let joint_report: Value = serde_json::from_str(&self.run_joint_audit_query(north, west, &["replay", "--json"])?)?;
+        let joint_report: Value =
+            serde_json::from_str(&self.run_joint_audit_query(north, west, &["replay", "--json"])?)?;
         let verdict = &joint_report["verdict"];
         let transfer = &joint_report["transfers"][0];
         let is_clean = verdict == "WITNESSED" || verdict == "SIGNED-ONLY";

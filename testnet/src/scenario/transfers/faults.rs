@@ -125,9 +125,24 @@ impl TransfersScenario<'_> {
             ensure!(served == *expected, "it serves {served:?}, and Austria {expected:?}");
             Ok(Some(()))
         };
-        deliver_files_until_probe_succeeds(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", check_versions)?;
-        deliver_files_until_probe_succeeds(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
-        deliver_files_until_probe_succeeds(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
+        deliver_files_until_probe_succeeds(
+            &self.bridge,
+            (&mut self.north.network, BRIDGE),
+            "Austria's objects",
+            check_versions,
+        )?;
+        deliver_files_until_probe_succeeds(
+            &self.bridge,
+            (&mut self.north.network, MEMBER),
+            "Austria's objects",
+            check_versions,
+        )?;
+        deliver_files_until_probe_succeeds(
+            &self.air_gap,
+            (&mut self.inside.network, MEMBER),
+            "Austria's objects",
+            check_versions,
+        )?;
 
         self.check_content_crossed_unchanged(expected)?;
         self.story.print_text(&format!(
@@ -271,9 +286,12 @@ impl TransfersScenario<'_> {
         for file in &sound {
             self.air_gap.deliver(file)?;
         }
-        deliver_files_until_probe_succeeds(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| {
-            hub.fetch_object(&uuid)
-        })?;
+        deliver_files_until_probe_succeeds(
+            &self.air_gap,
+            (&mut self.inside.network, MEMBER),
+            "the sound file",
+            |hub| hub.fetch_object(&uuid),
+        )?;
         self.story.print_text("They have no effect, and a valid file is imported afterwards.");
         Ok(())
     }
@@ -298,7 +316,12 @@ impl TransfersScenario<'_> {
     }
 
     /// Advances the isolated hub's clock by `seconds`, and waits until it has set aside exactly the `expected` files.
-    fn advance_clock_and_await_rejection(&mut self, clock: &ShiftedClock, seconds: i64, expected: &[BadFile]) -> Result<()> {
+    fn advance_clock_and_await_rejection(
+        &mut self,
+        clock: &ShiftedClock,
+        seconds: i64,
+        expected: &[BadFile],
+    ) -> Result<()> {
         self.inside.network.wait_for(MEMBER, "the files to be read", DEADLINE, |hub| {
             Ok((consortium::fetch_incoming_transfer_status(hub, "west")?["target"]["backlog"] != 0).then_some(()))
         })?;

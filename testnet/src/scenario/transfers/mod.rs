@@ -81,10 +81,16 @@ pub(crate) fn run_file_transfer_scenario(directory: &Path, seed: u64) -> Result<
 }
 
 /// Connects the consortia, and transfers events first without faults, then with them.
-fn run_transfer_steps(scenario: &mut TransfersScenario<'_>, seed: u64, isolated_clock: Option<&ShiftedClock>) -> Result<()> {
+fn run_transfer_steps(
+    scenario: &mut TransfersScenario<'_>,
+    seed: u64,
+    isolated_clock: Option<&ShiftedClock>,
+) -> Result<()> {
     let story = scenario.story;
     story.run_step("List the partners, and set up the transfers", || scenario.configure_partners_and_transfers())?;
-    let events = story.run_step("Two events cross, redacted by both policies", || scenario.test_policies_filter_transferred_events())?;
+    let events = story.run_step("Two events cross, redacted by both policies", || {
+        scenario.test_policies_filter_transferred_events()
+    })?;
     story.run_step("The withdrawal of one crosses", || scenario.test_withdrawal_crosses(&events))?;
     story.run_step("The far auditor verifies the origin", || scenario.export_and_audit_both_consortia(&events))?;
 
@@ -105,7 +111,11 @@ impl TransfersScenario<'_> {
         west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;
         west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium_id())])?;
         north.appoint_bridge(&[(west.name, &west.id)])?;
-        inside.change_roster(&inside.prepare_partner_agreement_options((west.name, &west.id), MEMBER, "amber+strict")?)?;
+        inside.change_roster(&inside.prepare_partner_agreement_options(
+            (west.name, &west.id),
+            MEMBER,
+            "amber+strict",
+        )?)?;
 
         self.configure_bridge()?;
         self.configure_air_gap()?;

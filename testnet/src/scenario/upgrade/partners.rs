@@ -60,7 +60,11 @@ pub(super) fn test_old_hubs_keep_working(
 }
 
 /// Gives the officers and the first hubs the current programs, and each further hub one of `old`.
-fn assign_programs_and_restart_hubs<'a>(west: &mut Consortium<'a>, current: &'a Programs, old: &'a [Programs]) -> Result<()> {
+fn assign_programs_and_restart_hubs<'a>(
+    west: &mut Consortium<'a>,
+    current: &'a Programs,
+    old: &'a [Programs],
+) -> Result<()> {
     west.programs = current;
     for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
         if programs.directory() != old[0].directory() {
@@ -112,11 +116,7 @@ fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<
     north.restart_hub(BRIDGE)
 }
 
-fn test_match_leaves_old_hubs_unchanged(
-    west: &mut Consortium<'_>,
-    countries: &[&str],
-    directory: &Path,
-) -> Result<()> {
+fn test_match_leaves_old_hubs_unchanged(west: &mut Consortium<'_>, countries: &[&str], directory: &Path) -> Result<()> {
     let old_hubs = FIRST_OLD..countries.len();
     west.network.wait_until_synchronised()?;
     let before = old_hubs.clone().map(|n| fetch_object_count_and_held(west.hub(n))).collect::<Result<Vec<_>>>()?;

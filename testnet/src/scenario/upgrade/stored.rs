@@ -28,7 +28,12 @@ const MISSED_VALUE: &str = "missed-value";
 /// Checks that today's programs can run on an earlier release's data. Unpacks the hubs archived in `release` into
 /// `root`, and starts them with the `current` programs. They must connect, catch up, publish, and pass an audit of
 /// their logs.
-pub(super) fn test_running_on_release_data(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
+pub(super) fn test_running_on_release_data(
+    story: &StepReporter,
+    current: &Programs,
+    release: &Path,
+    root: &Path,
+) -> Result<()> {
     let unpacked = UnpackedRelease::unpack_and_configure(current, release, root)?;
     let missed = unpacked.variable(MISSED_VALUE).map(str::to_owned);
     let UnpackedRelease { topology, programs, .. } = unpacked;
@@ -99,7 +104,14 @@ fn audit_logs_from_first_leaf(
     clock.set_to(until + CONFIRMATION_SECONDS)?;
 
     let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
-    audit::export_bundles_until_witnessed(programs, network, &bundles, consortium, until.unsigned_abs(), partner.as_deref())?;
+    audit::export_bundles_until_witnessed(
+        programs,
+        network,
+        &bundles,
+        consortium,
+        until.unsigned_abs(),
+        partner.as_deref(),
+    )?;
     story.print_text("From the first leaf: WITNESSED.");
     Ok(())
 }

@@ -51,7 +51,11 @@ pub(super) async fn handle_add_account(viewer: Viewer, Form { fields: mut form, 
     let assets = assets::parse_assets(&mut form);
 
     let user = derive_user_number(&viewer.account.id);
-    match try_account_change(&viewer, &mut form, move |admin| add_account_with_assets(admin, user, request, email, assets)).await? {
+    match try_account_change(&viewer, &mut form, move |admin| {
+        add_account_with_assets(admin, user, request, email, assets)
+    })
+    .await?
+    {
         Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
         None => render_form(&viewer, form),
     }

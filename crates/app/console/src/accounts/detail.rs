@@ -49,7 +49,11 @@ pub(super) async fn show_account(viewer: Viewer, Path(id): Path<String>, query: 
     render_account(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
 }
 
-pub(super) async fn handle_account_action(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
+pub(super) async fn handle_account_action(
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
     change_account_and_respond(&viewer, &id, fields).await
 }
 

@@ -9,7 +9,8 @@ use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
 use cresset_ui::{
-    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, render, render_with_status,
+    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, render,
+    render_with_status,
 };
 use zeroize::Zeroizing;
 
@@ -60,7 +61,11 @@ pub(super) async fn show_form(
     render_form(&pending, &viewer, form, count("created").zip(count("updated")))
 }
 
-pub(super) async fn handle_import_form(State(pending): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_import_form(
+    State(pending): State<Arc<PendingImports>>,
+    viewer: Viewer,
+    form: Form,
+) -> PageResult {
     let Form { fields, files } = form;
     viewer.require_operator()?;
     match fields.text("action") {

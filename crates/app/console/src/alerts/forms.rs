@@ -51,7 +51,10 @@ pub(crate) fn add_form_error(form: &mut FormFields, error: AlertError) -> Result
         }
         AlertError::Service(error) if error.kind != ErrorKind::NotFound => {
             let PageError { message, hint, .. } = error.into();
-            form.add_error("", text::capitalise_first_letter(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default());
+            form.add_error(
+                "",
+                text::capitalise_first_letter(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default(),
+            );
         }
         other => return Err(to_page_error(other)),
     }

@@ -57,7 +57,9 @@ impl ShowAlert for AlertEntry {
         let mut parts = vec![self.from.country_name()];
         if let Some(alert) = &self.alert {
             parts.push(kind_name(alert.kind));
-            parts.extend((!alert.sectors.is_empty()).then(|| join_abridged(alert.sectors.iter().map(humanise_sector_name), 3)));
+            parts.extend(
+                (!alert.sectors.is_empty()).then(|| join_abridged(alert.sectors.iter().map(humanise_sector_name), 3)),
+            );
         }
         parts.join(" · ")
     }
@@ -121,13 +123,20 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
 }
 
 /// Returns the URL path and title of a referenced object; `None` if it is absent or hidden. Never reads a TLP:RED title.
-pub(crate) fn find_object_path_and_title(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
+pub(crate) fn find_object_path_and_title(
+    reader: &Reader<'_>,
+    id: &str,
+) -> Result<Option<(String, String)>, StoreError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
     let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
     let Some(grant) = reader.with_red().resolve_visibility(&handle)?.grant() else { return Ok(None) };
     let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
     let is_red = grant.strictest_tlp() == Tlp::Red;
-    let title = if is_red { None } else { reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
+    let title = if is_red {
+        None
+    } else {
+        reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| !title.is_empty())
+    };
     Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
 }
 

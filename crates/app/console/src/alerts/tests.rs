@@ -60,7 +60,10 @@ mod slow {
         let first = events.next().await.unwrap().unwrap();
         assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"text":""}"#));
         for account in hub.context.accounts.snapshot().all() {
-            hub.context.accounts.update_account(&account.id, |account| account.disabled = Some(UnixSeconds(1))).unwrap();
+            hub.context
+                .accounts
+                .update_account(&account.id, |account| account.disabled = Some(UnixSeconds(1)))
+                .unwrap();
         }
         while let Some(event) = events.next().await {
             assert!(event.unwrap().starts_with(b":"), "only keep-alive comments may follow");

@@ -60,7 +60,10 @@ pub(crate) fn is_correctable(hub: &HubInfo, object: &AuthorisedView) -> bool {
 }
 
 /// The path of the page on which a case, a note or a message is read; `None` for other objects.
-pub(crate) fn find_dedicated_page_path(reader: &Reader<'_>, object: &AuthorisedView) -> Result<Option<String>, PageError> {
+pub(crate) fn find_dedicated_page_path(
+    reader: &Reader<'_>,
+    object: &AuthorisedView,
+) -> Result<Option<String>, PageError> {
     let id = object.handle().object.uuid;
     // Those pages show no values, and any hub can give an event such a UUID.
     if object.view().units().of_kind(UnitKind::Attribute).next().is_some() {

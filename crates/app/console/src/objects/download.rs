@@ -41,7 +41,11 @@ pub(super) async fn download_object(viewer: Viewer, Path(uuid): Path<String>, re
 }
 
 /// Returns the file name, prefixed with the strictest TLP, and the content. An empty `format` keeps the object's format.
-fn build_download_file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
+fn build_download_file(
+    formats: &Formats,
+    object: AuthorisedView,
+    format: &str,
+) -> Result<(String, Vec<u8>), PageError> {
     let tlp = object.grant().strictest_tlp();
     let stored = object.handle().stored;
     let media_type = object.view().share().media_type.clone();

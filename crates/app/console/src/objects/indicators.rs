@@ -138,7 +138,9 @@ impl IntelMqEventDetails {
             .unwrap_or_default();
         Self {
             time: time.replacen('T', " ", 1).replace("+00:00", " UTC").replace('Z', " UTC"),
-            classification: humanise_identifier(read_short_field(unit, "classification.type").unwrap_or_else(|| "event".to_owned())),
+            classification: humanise_identifier(
+                read_short_field(unit, "classification.type").unwrap_or_else(|| "event".to_owned()),
+            ),
             malware: read_short_field(unit, "malware.name"),
             values: Vec::new(),
         }

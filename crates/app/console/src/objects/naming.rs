@@ -27,7 +27,8 @@ impl TitledObject {
         let Some(grant) = reader.decide_grant_uncached(&handle)? else { return Ok(None) };
         let tlp = grant.strictest_tlp();
         let reader_without_red = reader.without_red_or_authorship();
-        let title_grant = if tlp == Tlp::Red { reader_without_red.decide_grant_uncached(&handle)? } else { Some(grant) };
+        let title_grant =
+            if tlp == Tlp::Red { reader_without_red.decide_grant_uncached(&handle)? } else { Some(grant) };
         let title = match &title_grant {
             Some(title_grant) => reader_without_red
                 .describe_and_log_red_read(&handle, title_grant)?

@@ -37,7 +37,9 @@ impl DetectionRuleView {
         Self {
             name: shorten_to_line(&name, FIELD_CHARS_MAX),
             tlp: unit.marking.tlp,
-            meta: meta.map(|(key, value)| (humanise_identifier(key), shorten_to_line(&value, FIELD_CHARS_MAX))).collect(),
+            meta: meta
+                .map(|(key, value)| (humanise_identifier(key), shorten_to_line(&value, FIELD_CHARS_MAX)))
+                .collect(),
             values: values.take(ITEMS_MAX).map(str::to_owned).collect(),
             source,
             is_cut,

@@ -15,7 +15,7 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::text::{format_count_with_noun, capitalise_first_letter, format_utc_date_time};
+use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, format_utc_date_time};
 use cresset_ui::{
     Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render_with_status,
 };
@@ -319,7 +319,8 @@ impl ShowCopy for HubReceipt {
     }
 
     fn format_status_detail(&self) -> String {
-        self.undelivered.map_or_else(|| self.copy.format_status_detail(), |reason| capitalise_first_letter(reason.advice()))
+        self.undelivered
+            .map_or_else(|| self.copy.format_status_detail(), |reason| capitalise_first_letter(reason.advice()))
     }
 }
 

@@ -6,9 +6,10 @@ use cresset_control::log::types::LogEntriesResponse;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_ui::text::{look_up_country_name, capitalise_first_letter};
+use cresset_ui::text::{capitalise_first_letter, look_up_country_name};
 use cresset_ui::{
-    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, build_download_response, render, render_with_status,
+    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, build_download_response, render,
+    render_with_status,
 };
 
 use crate::navigation;

@@ -73,8 +73,9 @@ fn sort_rules(policy: &mut PolicyInForce) {
 fn list_other_hubs(hub: &HubInfo) -> Vec<(String, String)> {
     let roster = hub.membership().roster.clone();
     let others = roster.hubs().iter().filter(|other| other.id != hub.id());
-    let mut hubs: Vec<_> =
-        others.map(|hub| (hub.domain.clone(), format!("{} ({})", look_up_country_name(hub.country), hub.domain))).collect();
+    let mut hubs: Vec<_> = others
+        .map(|hub| (hub.domain.clone(), format!("{} ({})", look_up_country_name(hub.country), hub.domain)))
+        .collect();
     hubs.sort_by(|a, b| a.1.cmp(&b.1));
     hubs
 }

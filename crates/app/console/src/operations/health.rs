@@ -30,7 +30,8 @@ pub(super) fn run_core_health_checks(
     let now = log.now();
     let mut checks = vec![check_signing(log), check_token(lifecycle), check_storage(disk)];
     let peers = status.list_peers().peers;
-    checks.extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
+    checks
+        .extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
     checks.extend(status.collect_deadlines().iter().map(|one| convert_to_health_check(check_deadline(one, now))));
 
     // PostgreSQL may be backed up with its own tools, which the hub cannot detect.

@@ -19,7 +19,8 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::documents::{
-    PendingDocumentReader, block_on, derive_user_number, find_user_name, not_found_error, derive_reader_user_number, identify_caller,
+    PendingDocumentReader, block_on, derive_reader_user_number, derive_user_number, find_user_name, identify_caller,
+    not_found_error,
 };
 use super::dry_run::plan_release;
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
@@ -49,8 +50,12 @@ impl ConsoleReleasePlanner {
         options: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
         let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
-        let plan =
-            plan_release(&self.documents, derive_reader_user_number(reader), self.load_plan_input(reader, source)?, options)?;
+        let plan = plan_release(
+            &self.documents,
+            derive_reader_user_number(reader),
+            self.load_plan_input(reader, source)?,
+            options,
+        )?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
@@ -340,7 +345,11 @@ impl ConsoleReleasePlanner {
 
     fn execute_plan(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
         if let PlanOrigin::Contribution(id) = plan.input.origin {
-            return block_on(self.queues.submissions.publish_contribution_with_plan(identify_caller(reader), id, plan.file.clone()));
+            return block_on(self.queues.submissions.publish_contribution_with_plan(
+                identify_caller(reader),
+                id,
+                plan.file.clone(),
+            ));
         }
 
         let (PlanQuery { plan_bytes, .. }, body) = encode_plan_request(plan);

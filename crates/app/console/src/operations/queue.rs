@@ -18,7 +18,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 
 use super::documents::{
-    CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, find_user_name, not_found_error, identify_caller,
+    CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, find_user_name, identify_caller, not_found_error,
 };
 use super::pending::PendingPlan;
 use super::plans::PendingPlanReader;
@@ -318,7 +318,9 @@ impl DecisionQueues {
 
         // Read the title without TLP:RED access, so that listing an item never causes a logged read.
         let title = match reader.decide_grant_uncached(&handle)? {
-            Some(title_grant) => reader.describe_and_log_red_read(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
+            Some(title_grant) => {
+                reader.describe_and_log_red_read(&handle, &title_grant)?.title.unwrap_or_default().to_owned()
+            }
             None => CLOSED_TITLE.to_owned(),
         };
 
@@ -370,7 +372,8 @@ impl DecisionQueues {
     fn find_open_questions(&self, id: u64, case: &LocalReviewCase) -> Result<Vec<OpenQuestionKind>, ServiceError> {
         let publisher = &self.documents.publisher;
         let format = publisher.find_format(case.order.media_type.as_deref());
-        let parsed = parse_single_object_with_warnings(publisher, format, &self.reviews.load_document(QueueNumber(id))?)?;
+        let parsed =
+            parse_single_object_with_warnings(publisher, format, &self.reviews.load_document(QueueNumber(id))?)?;
         let object = &parsed.object;
         let open = [
             (OpenQuestionKind::Label, object.units.markings().any(|marking| marking.tlp_is_default)),

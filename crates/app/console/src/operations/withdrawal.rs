@@ -12,7 +12,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{self, Class, WithdrawalRecord, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use super::documents::{find_user_name, derive_reader_user_number, identify_caller};
+use super::documents::{derive_reader_user_number, find_user_name, identify_caller};
 
 /// Withdrawals, the newest first.
 #[derive(Clone, Debug, Default)]

@@ -79,7 +79,11 @@ impl OidcProvider {
     }
 
     /// Where the browser goes to sign in.
-    pub(super) async fn build_authorization_url(&self, attempt: &SessionSecret, callback: &str) -> Result<String, String> {
+    pub(super) async fn build_authorization_url(
+        &self,
+        attempt: &SessionSecret,
+        callback: &str,
+    ) -> Result<String, String> {
         let mut url = self.get_or_discover_endpoints().await?.authorization.clone();
         let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive_for_label("verifier")));
         url.query_pairs_mut().extend_pairs([
@@ -181,7 +185,8 @@ impl OidcProvider {
             return Err("OpenID discovery failed a moment ago; try again shortly".to_owned());
         }
 
-        let request = self.issuer.build_request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
+        let request =
+            self.issuer.build_request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
         let response = self.issuer.send(request, ANSWER_BYTES_MAX).await;
         *last_attempt = Some(Instant::now());
 

@@ -190,7 +190,10 @@ impl SignInState {
             cresset_tasks::spawn_blocking(move || site.sessions.issue_secret(SecretPurpose::Session, &id, method))
                 .await??;
         tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
-        let cookies = [self.site.build_set_cookie_header("session", &session.reveal()), self.site.build_set_cookie_header("signin", "")];
+        let cookies = [
+            self.site.build_set_cookie_header("session", &session.reveal()),
+            self.site.build_set_cookie_header("signin", ""),
+        ];
         Ok((AppendHeaders(cookies), Redirect::to(sanitise_return_path(next))).into_response())
     }
 

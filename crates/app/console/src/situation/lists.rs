@@ -9,7 +9,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{ActivityTracker, HISTORY_DAYS};
 use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, list_open_warnings};
-use cresset_ui::text::{self, humanise_format_name, format_source_country};
+use cresset_ui::text::{self, format_source_country, humanise_format_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::visits;
@@ -212,7 +212,9 @@ async fn load_object_pages<const N: usize>(
     viewer: &Viewer,
     wanted: [(ActivitySelection, String, usize); N],
 ) -> Result<Vec<PagedObjectList>, PageError> {
-    let Some(counted) = activity.refresh_detailed_snapshot(viewer.account.principal()).await? else { return Ok(Vec::new()) };
+    let Some(counted) = activity.refresh_detailed_snapshot(viewer.account.principal()).await? else {
+        return Ok(Vec::new());
+    };
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let mut lists = Vec::new();
@@ -270,6 +272,11 @@ impl ShowListed for ListedObject {
         let is_older = self.withdrawal.is_none() && self.reported / SECONDS_PER_DAY < self.time / SECONDS_PER_DAY;
         let reported =
             is_older.then(|| format!("Reported {}", text::format_day_number(self.reported / SECONDS_PER_DAY)));
-        parts.into_iter().chain(reported).chain(self.withdrawal.iter().map(text::humanise_identifier)).collect::<Vec<_>>().join(" · ")
+        parts
+            .into_iter()
+            .chain(reported)
+            .chain(self.withdrawal.iter().map(text::humanise_identifier))
+            .collect::<Vec<_>>()
+            .join(" · ")
     }
 }

@@ -20,7 +20,9 @@ use cresset_report::activity::ActivityTracker;
 use cresset_report::{OBJECTS_PATH, list_open_warnings};
 use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
-use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected_countries, record_visit_and_get_previous, build_selection_url};
+use self::lists::{
+    NEW_PATH, SituationState, WARNINGS_PATH, affected_countries, build_selection_url, record_visit_and_get_previous,
+};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
 use crate::{attachments, navigation};
@@ -69,8 +71,11 @@ async fn show_situation(
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
 
     let reading = viewer.read(move |reader| OpenAlerts::load(&alerts, &files, reader));
-    let (open, counts, visit) =
-        tokio::join!(reading, activity.refresh_daily_snapshot(viewer.account.principal()), record_visit_and_get_previous(&viewer));
+    let (open, counts, visit) = tokio::join!(
+        reading,
+        activity.refresh_daily_snapshot(viewer.account.principal()),
+        record_visit_and_get_previous(&viewer)
+    );
     let OpenAlerts { warnings, attached, red_count } = open?;
     visit?;
     let trends = counts?.map(|counts| Trends::compute(&counts.days, hub, page.now, days));
@@ -143,7 +148,8 @@ fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
     let highest = trends.by_country.values().map(|(objects, _)| *objects).max().unwrap_or(0);
     for (code, (objects, selection)) in &trends.by_country {
         map.link_country(code, build_selection_url(selection));
-        let title = format!("{}: {} shared", text::look_up_country_name(code), text::format_count_with_noun(objects, "object"));
+        let title =
+            format!("{}: {} shared", text::look_up_country_name(code), text::format_count_with_noun(objects, "object"));
         map.shade_country(code, CountryShade::from_value(*objects, highest), title);
     }
 
@@ -151,7 +157,8 @@ fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
         let above = highest * u64::from(level - 1) / 4;
         let up_to = highest * u64::from(level) / 4;
         if up_to > above {
-            let limit = if level == 4 { text::format_count_with_noun(up_to, "object") } else { text::format_number(up_to) };
+            let limit =
+                if level == 4 { text::format_count_with_noun(up_to, "object") } else { text::format_number(up_to) };
             map.add_legend_entry(CountryShade::Level(level), format!("≤ {limit}"));
         }
     }
@@ -169,7 +176,8 @@ fn add_warning_badges(map: &mut EuropeMap, warnings: &[AlertEntry]) {
     }
 
     for (code, (count, tone)) in badges {
-        let title = format!("{}: {}", text::look_up_country_name(code), text::format_count_with_noun(count, "open warning"));
+        let title =
+            format!("{}: {}", text::look_up_country_name(code), text::format_count_with_noun(count, "open warning"));
         map.add_badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
     }
 }

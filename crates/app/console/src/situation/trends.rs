@@ -8,7 +8,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{DailyCount, HubCountries};
 use cresset_report::{ActivitySelection, Burst, Bursts, LinkedCount};
-use cresset_ui::text::{self, humanise_format_name, humanise_sector_name, format_source_country};
+use cresset_ui::text::{self, format_source_country, humanise_format_name, humanise_sector_name};
 use cresset_ui::{BarChartTable, ColumnChart, Sparkline};
 
 use super::lists::build_selection_url;
@@ -131,12 +131,22 @@ impl TrendPeriod<'_> {
 
     /// Ranks the hubs by their number of objects.
     fn rank_hubs(&self, hubs: &HubCountries) -> BarChartTable {
-        self.build_ranking("Hub", |count| [hubs.get(count.hub)], format_source_country, |codes| self.all.with_countries(codes))
+        self.build_ranking(
+            "Hub",
+            |count| [hubs.get(count.hub)],
+            format_source_country,
+            |codes| self.all.with_countries(codes),
+        )
     }
 
     /// Ranks the sectors by their number of objects.
     fn rank_sectors(&self) -> BarChartTable {
-        self.build_ranking("Sector", |count| count.sectors.iter(), humanise_sector_name, |names| self.all.with_sectors(names))
+        self.build_ranking(
+            "Sector",
+            |count| count.sectors.iter(),
+            humanise_sector_name,
+            |names| self.all.with_sectors(names),
+        )
     }
 
     fn sum_by_day(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
@@ -153,7 +163,12 @@ impl TrendPeriod<'_> {
         let daily = self.sum_by_day(value);
         let before = self.counts.iter().filter(|count| count.day < self.first);
         let before = before.map(|count| value(count)).sum();
-        PeriodTotal { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: build_selection_url(selection) }
+        PeriodTotal {
+            now: daily.iter().sum(),
+            before,
+            trend: Sparkline::new(&daily),
+            link: build_selection_url(selection),
+        }
     }
 
     /// Counts objects per key, in descending order. Omits keys without objects in the current period.
@@ -196,8 +211,9 @@ impl TrendPeriod<'_> {
 
         let days = self.first..self.first + self.days;
         let labels = days.clone().map(|day| text::format_timestamp(day * SECONDS_PER_DAY, "%-d %b"));
-        let links = days
-            .map(|day| build_selection_url(&self.all.with_reported_span(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)));
+        let links = days.map(|day| {
+            build_selection_url(&self.all.with_reported_span(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY))
+        });
 
         let series = named.into_iter().map(|name| (humanise_format_name(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));

@@ -19,7 +19,10 @@ struct VisitTimes {
 }
 
 /// Records a request, and returns when the previous visit ended. This call blocks.
-pub(super) fn record_visit_and_get_previous(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
+pub(super) fn record_visit_and_get_previous(
+    context: &GatewayContext,
+    account: &AccountId,
+) -> Result<Option<u64>, StoreError> {
     let rows = context.storage.key_value_store(Dataset::ConsoleVisits);
     let name = account.to_string();
     let now = context.hub.now().0;

@@ -56,7 +56,14 @@ impl EventHeader {
         }
 
         // A form without a label is invalid, so the strictest one is only a placeholder.
-        Self { title, date, tlp: tlp.unwrap_or(Tlp::Red), progress: read_analysis_level(form).to_owned(), description, tags }
+        Self {
+            title,
+            date,
+            tlp: tlp.unwrap_or(Tlp::Red),
+            progress: read_analysis_level(form).to_owned(),
+            description,
+            tags,
+        }
     }
 
     /// Fills the form with a stored event, which is marked `tlp`, and those of its tags that can be edited.
@@ -340,7 +347,8 @@ mod tests {
 
     fn edited(change: impl FnOnce(FormFields) -> FormFields) -> Value {
         let mut event = stored();
-        let mut form = EventHeader::prefill_form(change(FormFields::default()), &event, list_tag_names(&event), Tlp::Clear);
+        let mut form =
+            EventHeader::prefill_form(change(FormFields::default()), &event, list_tag_names(&event), Tlp::Clear);
         let rows = AttributeRow::list_from_event(&event, &form);
         let fields = event.as_object_mut().unwrap();
         EventHeader::from_form(&mut form).apply_to_event(fields, 100);

@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, read_string, list_tag_names};
+use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, list_tag_names, read_string};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -124,7 +124,10 @@ impl FoundValue {
 
 impl ImportedText {
     /// Imports a text, including values within sentences. Also returns the values that may not be indicators.
-    async fn import_with_inline_indicators(viewer: &Viewer, text: &str) -> Result<(Self, BTreeSet<String>), ServiceError> {
+    async fn import_with_inline_indicators(
+        viewer: &Viewer,
+        text: &str,
+    ) -> Result<(Self, BTreeSet<String>), ServiceError> {
         // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
         let first_import = Self::import(viewer, text.to_owned()).await;
         let (extended, doubtful) = copy_inline_indicators_to_lines(text, first_import.as_ref().ok());

@@ -54,7 +54,11 @@ async fn handle_list(State(control): State<BenignValues>) -> Json<BenignResponse
     Json(BenignResponse { entries: control.benign.entries_in_force(), configured_lists, warnings: Vec::new() })
 }
 
-async fn handle_change_allowlist(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
+async fn handle_change_allowlist(
+    State(control): State<BenignValues>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<BenignResponse> {
     let request: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.apply_and_record_change(caller, request))?))
 }
@@ -72,7 +76,11 @@ async fn handle_import(
 
 impl BenignValues {
     /// Applies a change and records the operator who made it. Blocks the thread.
-    pub fn apply_and_record_change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
+    pub fn apply_and_record_change(
+        &self,
+        caller: Caller,
+        request: BenignRequest,
+    ) -> Result<BenignResponse, ServiceError> {
         if request.values.is_empty() {
             return Err(ServiceError::usage_error("the request contains no values"));
         }

@@ -16,7 +16,11 @@ pub enum ConsoleCommand {
     },
 }
 
-pub fn create_sign_in_link(client: &ControlClient, ConsoleCommand::Link { account }: &ConsoleCommand, output: Output) -> CommandResult {
+pub fn create_sign_in_link(
+    client: &ControlClient,
+    ConsoleCommand::Link { account }: &ConsoleCommand,
+    output: Output,
+) -> CommandResult {
     let link: SignInLink = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
     output.print_success(&link, |link| {
         eprintln!(

@@ -49,7 +49,11 @@ pub enum ContributionCommand {
 }
 
 /// Runs a `cresset contribution` subcommand and prints its result.
-pub fn run_contribution_command(client: &ControlClient, command: &ContributionCommand, output: Output) -> CommandResult {
+pub fn run_contribution_command(
+    client: &ControlClient,
+    command: &ContributionCommand,
+    output: Output,
+) -> CommandResult {
     match command {
         ContributionCommand::List => output.print_success(&client.get("/v1/contributions")?, text::render_list),
         ContributionCommand::Show { id, out } => {

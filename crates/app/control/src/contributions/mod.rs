@@ -143,7 +143,11 @@ impl ContributionService {
     }
 
     /// Returns a contribution with its unparsed document.
-    pub fn load_summary_and_document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
+    pub fn load_summary_and_document(
+        &self,
+        accounts: &Accounts,
+        id: u64,
+    ) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let number = QueueNumber(id);
         Ok(match self.submissions.get(number)? {
             Some(submission) => {

@@ -138,8 +138,12 @@ pub fn describe_lost_journal(fence_dir: &Path) -> Option<String> {
 
 /// Warnings about data that a restore did not recover, and about later decisions that it undid.
 pub fn list_restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
-    [describe_missing_data(restored, data_dir), describe_undone_decisions(restored), list_restored_file_warnings(restored)]
-        .concat()
+    [
+        describe_missing_data(restored, data_dir),
+        describe_undone_decisions(restored),
+        list_restored_file_warnings(restored),
+    ]
+    .concat()
 }
 
 /// Warns of what is neither in the backup nor left on this disk.

@@ -42,8 +42,12 @@ impl StoreCheckScope<'_> {
         progress: &(dyn Fn(FsckProgress<'_>) + Sync),
     ) -> Result<(Store, RepairOutcome), StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.has_valid_head_signature(log, head);
-        let (store, repair) =
-            Store::repair_with(path, &StoreOptions::default(), &self.build_fsck_options(&is_signed, progress), Some(keys))?;
+        let (store, repair) = Store::repair_with(
+            path,
+            &StoreOptions::default(),
+            &self.build_fsck_options(&is_signed, progress),
+            Some(keys),
+        )?;
         if repair.lost_something() {
             let leaves = match store.logs.log_size(&self.own) {
                 // The first leaf was lost, so the log must be recovered as a whole.

@@ -49,7 +49,9 @@ async fn handle_explain_document(
     body: Body,
 ) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.try_acquire()?;
-    Ok(Json(control.explain_release_decisions(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?))
+    Ok(Json(
+        control.explain_release_decisions(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?,
+    ))
 }
 
 async fn handle_suggest_object_changes(

@@ -28,7 +28,11 @@ use crate::objects::label_unit;
 
 impl PolicyExplainer {
     /// Explains which units a hub received from an object, or would receive from a document.
-    pub async fn explain_release_decisions(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
+    pub async fn explain_release_decisions(
+        &self,
+        query: ExplainQuery,
+        file: Option<Vec<u8>>,
+    ) -> Result<ExplainResponse, ServiceError> {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
         run_blocking(move || recipient.explain_target(subject)).await
@@ -61,7 +65,11 @@ impl PolicyExplainer {
         }
     }
 
-    fn plan_file_release(&self, file: Vec<u8>, parameters: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
+    fn plan_file_release(
+        &self,
+        file: Vec<u8>,
+        parameters: &PublishParameters,
+    ) -> Result<Vec<PlannedPublish>, ServiceError> {
         let format = self.publisher.find_format(parameters.media_type.as_deref());
         let (native, _) = intake::prepare_document(&self.publisher, format, file, IntakeOptions::default(), None)?;
         Ok(publish::parse_and_plan(&self.publisher, &native, parameters)?)
@@ -124,7 +132,10 @@ impl ExplainedRecipient {
     }
 
     /// Plans a published object again. Also returns the units that this hub has already received.
-    fn replan_and_list_received_units(&self, uuid: &ObjectUuid) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
+    fn replan_and_list_received_units(
+        &self,
+        uuid: &ObjectUuid,
+    ) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
         let published = PublishedVersion::load_newest(&self.explainer.publisher, uuid)?;
         let (parsed, parameters) = published.to_object_and_parameters()?;
         let planned = publish::plan_as_marked(&self.explainer.publisher, parsed, &parameters)?;
@@ -161,7 +172,11 @@ impl ExplainedRecipient {
 
     /// The releases that contain a decision for this hub, each with the hub's index among the recipients.
     fn find_releases_with_decision<'a>(&self, published: &'a PublishedVersion) -> Vec<(&'a ReleaseRecord, usize)> {
-        published.releases.iter().filter_map(|release| Some((release, self.find_recipient_index(&release.table)?))).collect()
+        published
+            .releases
+            .iter()
+            .filter_map(|release| Some((release, self.find_recipient_index(&release.table)?)))
+            .collect()
     }
 
     fn find_recipient_index(&self, table: &ReleaseAudit) -> Option<usize> {

@@ -102,7 +102,8 @@ impl<'s> HubRecordFilter<'s> {
     /// Selects a transfer that has an item which concerns the hubs.
     fn match_and_track_transfer(&mut self, opening: &Opening, audit: &[u8]) -> bool {
         let Ok(share) = TransferShare::decode(&opening.share) else { return false };
-        TransferAudit::decode_and_verify(audit, &share).is_ok_and(|record| self.match_and_track_transfer_items(&record.items))
+        TransferAudit::decode_and_verify(audit, &share)
+            .is_ok_and(|record| self.match_and_track_transfer_items(&record.items))
     }
 
     /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.

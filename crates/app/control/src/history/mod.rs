@@ -51,7 +51,11 @@ async fn handle_approve_amber_history(
     handle_get_progress(State(control)).await
 }
 
-async fn handle_retry_withheld_history(State(control): State<HistoryControl>, caller: Caller, body: Body) -> ApiResult<HistoryProgress> {
+async fn handle_retry_withheld_history(
+    State(control): State<HistoryControl>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<HistoryProgress> {
     let request: HistoryRetryRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let user = caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;

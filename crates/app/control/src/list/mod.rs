@@ -142,7 +142,11 @@ impl ObjectListService {
     }
 
     /// Lists current versions backwards from a cursor, or from the newest.
-    fn list_older_objects(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
+    fn list_older_objects(
+        &self,
+        filter: &ObjectListFilter,
+        from: Option<Cursor>,
+    ) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.feed_head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
         let mut candidates = TagCandidates(self.find_tag_candidates(filter)?);
@@ -196,7 +200,11 @@ impl ObjectListService {
     }
 
     /// Lists the changes after a cursor, and advances the cursor.
-    fn list_changes_and_advance_cursor(&self, filter: &ObjectListFilter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
+    fn list_changes_and_advance_cursor(
+        &self,
+        filter: &ObjectListFilter,
+        after: &mut Cursor,
+    ) -> Result<ListResponse, ServiceError> {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {

@@ -53,7 +53,11 @@ async fn handle_show(
 
 impl ObjectQueryService {
     /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
-    pub async fn wait_for_and_load_object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
+    pub async fn wait_for_and_load_object(
+        &self,
+        uuid: &str,
+        query: ObjectQuery,
+    ) -> Result<ObjectResponse, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));

@@ -8,7 +8,11 @@ use cresset_hub::text::escape_untrusted;
 use crate::documents::ValidatedFile;
 
 /// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
-pub(crate) fn decide_or_prompt_for_hold(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
+pub(crate) fn decide_or_prompt_for_hold(
+    files: &[ValidatedFile],
+    mode: Option<UnreadTextAction>,
+    dry_run: bool,
+) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = || dry_run || prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
     files.iter().any(ValidatedFile::has_unrecognised_text) && decide_whether_to_hold(mode, is_terminal, agrees)

@@ -32,7 +32,11 @@ pub(crate) fn build_router(logs: LogQueryService, lifecycle: Arc<LifecycleServic
 }
 
 /// Records one operator's approval to override the start-up check. Signing starts after two approvals.
-async fn handle_approve_signing_override(State(logs): State<LogQueryService>, caller: Caller, body: Body) -> ApiResult<GateResponse> {
+async fn handle_approve_signing_override(
+    State(logs): State<LogQueryService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<GateResponse> {
     let LogQueryService { log, store } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;

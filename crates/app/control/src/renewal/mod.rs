@@ -44,13 +44,19 @@ async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiR
     }))
 }
 
-async fn handle_import_welcome_bundle(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
+async fn handle_import_welcome_bundle(
+    State(lifecycle): State<Arc<LifecycleService>>,
+    body: Body,
+) -> ApiResult<WelcomeReport> {
     let bundle = read_body_within_limit(body, PACKET_BYTES_MAX).await?;
     Ok(Json(run_blocking(move || finish::adopt_welcome(&lifecycle, &bundle)).await?))
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
-async fn handle_prepare_renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
+async fn handle_prepare_renewal(
+    State(lifecycle): State<Arc<LifecycleService>>,
+    body: Body,
+) -> ApiResult<KeyRenewalResponse> {
     let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| request.keys.contains(&kind);
     let options = RenewalOptions {

@@ -53,7 +53,11 @@ async fn handle_show(State(control): State<ReviewService>, Path(id): Path<u64>) 
     Ok(Json(control.load_case(id)?))
 }
 
-async fn handle_decide_case(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
+async fn handle_decide_case(
+    State(control): State<ReviewService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<CaseSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, request))?))
 }

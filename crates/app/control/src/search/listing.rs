@@ -67,7 +67,10 @@ impl BlockListExplainer {
     /// Answers "why is this address blocked, or why not?". For each value in the request, finds the reports that
     /// mention it, and says for each whether it puts the value in an account's block lists (the lists that
     /// firewalls download). Blocks the thread.
-    pub fn explain_listing_of_values(&self, request: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
+    pub fn explain_listing_of_values(
+        &self,
+        request: BlockListExplainRequest,
+    ) -> Result<BlockListExplainResponse, ServiceError> {
         if request.min_score > SCORE_MAX {
             return Err(ServiceError::usage_error(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
@@ -157,7 +160,11 @@ impl BlockListExplainer {
         Ok(())
     }
 
-    fn load_indicators_with_visibility(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
+    fn load_indicators_with_visibility(
+        &self,
+        reader: &Reader<'_>,
+        uuid: &str,
+    ) -> Result<Option<ExaminedObject>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
         let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
         let Some(whole) = self.search.catalog.open_if_readable(&handle.object)? else { return Ok(None) };

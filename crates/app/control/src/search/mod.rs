@@ -15,7 +15,9 @@ use axum::{Json, Router};
 use cresset_analysis::{MESSAGE_TITLE, ObservedPeriod};
 use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_hub::access::{AccessService, ObjectTimes};
-use cresset_hub::catalog::{CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, extract_short_title};
+use cresset_hub::catalog::{
+    CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, extract_short_title,
+};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::policy::PolicyService;

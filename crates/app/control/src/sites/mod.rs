@@ -44,7 +44,11 @@ async fn handle_list(
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 
-async fn handle_change_sites(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> ApiResult<SitesResponse> {
+async fn handle_change_sites(
+    State(control): State<DeclaredSites>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<SitesResponse> {
     let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.apply_and_record_change(caller, request))?))
 }
@@ -58,7 +62,11 @@ impl DeclaredSites {
     }
 
     /// Applies a request and records the operator who made it. Blocks the thread.
-    pub fn apply_and_record_change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
+    pub fn apply_and_record_change(
+        &self,
+        caller: Caller,
+        request: SitesRequest,
+    ) -> Result<SitesResponse, ServiceError> {
         let SitesRequest { order: action, hub, sites, reason } = request;
         let (uid, options) = resolve_uid_and_entry_options(caller, reason, None)?;
         let hub = self.find_hub(&hub.unwrap_or_else(|| self.log.me.to_string()))?;

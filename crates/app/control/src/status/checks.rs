@@ -43,7 +43,8 @@ pub fn check_connections(peers: &[PeerResponse]) -> Vec<Finding> {
         let remedy = "nothing is sent or received: check this hub's firewall, proxy, certificate and clock";
         findings.push(Finding::fail(CHECK, "no other hub is connected", remedy));
     }
-    findings.extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, describe_disconnected_peer(peer)?, CALL))));
+    findings
+        .extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, describe_disconnected_peer(peer)?, CALL))));
     if findings.is_empty() {
         findings.push(Finding::ok(CHECK, format!("{0} of {0} connected", active.len())));
     }

@@ -53,8 +53,9 @@ impl HubConditions {
 
     fn collect_expiry_conditions(&self) -> Vec<HubCondition> {
         let now = self.status.log.now();
-        let mut all =
-            Vec::from_iter(self.status.collect_deadlines().iter().map(|deadline| build_deadline_reminder(deadline, now)));
+        let mut all = Vec::from_iter(
+            self.status.collect_deadlines().iter().map(|deadline| build_deadline_reminder(deadline, now)),
+        );
         let mut by_end = BTreeMap::<UnixSeconds, Vec<AccountId>>::new();
         for account in self.accounts.snapshot().all().filter(|account| account.is_enabled()) {
             if let Some(end) = account.keys.iter().map(|key| key.expires).max() {
@@ -90,7 +91,12 @@ fn build_key_expiry_reminders(accounts: &[AccountId], end: UnixSeconds, now: Uni
         return vec![build_expiry_reminder("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
     }
     let of_account = |id: &AccountId| {
-        build_expiry_reminder(&format!("The API key of account {id}"), end, now, &format!("Run: cresset account key {id}"))
+        build_expiry_reminder(
+            &format!("The API key of account {id}"),
+            end,
+            now,
+            &format!("Run: cresset account key {id}"),
+        )
     };
     accounts.iter().map(of_account).collect()
 }

@@ -26,7 +26,9 @@ pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId,
     let issuing = replaced.map(|current| &current.issuing).or(files.chain.get(1));
 
     let domain = own.map_or("this hub", |hub| hub.domain.as_str());
-    all.extend(files.chain.first().and_then(|leaf| parse_certificate_deadline(DeadlineKind::Certificate, domain, leaf)));
+    all.extend(
+        files.chain.first().and_then(|leaf| parse_certificate_deadline(DeadlineKind::Certificate, domain, leaf)),
+    );
     all.extend(issuing.and_then(|issuing| parse_certificate_deadline(DeadlineKind::IssuingCa, "", issuing)));
     all.extend(parse_certificate_deadline(DeadlineKind::Root, "", root));
     all

@@ -256,7 +256,8 @@ impl StatusService {
             review: reviews.received + reviews.own,
             review_overdue: reviews.overdue,
             holds,
-            contributions: (self.contributions.refresh_and_list_submitted()?.len() + self.submissions.list_pending()?.len()) as u64,
+            contributions: (self.contributions.refresh_and_list_submitted()?.len()
+                + self.submissions.list_pending()?.len()) as u64,
             not_taken: self.reviews.count_unadmitted_by_reason(),
 
             // Where the post-quantum keys are kept, and the sharing groups.

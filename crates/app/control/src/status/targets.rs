@@ -61,6 +61,9 @@ mod tests {
             "delivery to notify `duty` fails, 2 waiting: connection refused; start it"
         );
         let source = TargetStatus { kind: "csaf".into(), direction: ConnectorDirection::Pull, backlog: 0, ..target };
-        assert_eq!(format_failure_warning(&source).unwrap(), "the pull from csaf `duty` fails: connection refused; start it");
+        assert_eq!(
+            format_failure_warning(&source).unwrap(),
+            "the pull from csaf `duty` fails: connection refused; start it"
+        );
     }
 }

@@ -8,7 +8,8 @@ use crate::limits::COUNTED_MAX;
 
 impl StatusService {
     pub(crate) fn summarise_wire_versions(&self) -> WireVersions {
-        let not_ready = self.list_peer_wire_versions().into_iter().filter(|(_, version)| *version < Some(SUPPORTED_VERSIONS.max));
+        let not_ready =
+            self.list_peer_wire_versions().into_iter().filter(|(_, version)| *version < Some(SUPPORTED_VERSIONS.max));
         WireVersions {
             in_force: self.log.membership.snapshot().roster.body().versions.min,
             supported: SUPPORTED_VERSIONS.max,

@@ -256,8 +256,9 @@ async fn the_suggested_command_releases_it() {
 async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let shown =
-        async |object: &PublishedObject| hub.objects.wait_for_and_load_object(&object.uuid, ObjectQuery::default()).await.unwrap();
+    let shown = async |object: &PublishedObject| {
+        hub.objects.wait_for_and_load_object(&object.uuid, ObjectQuery::default()).await.unwrap()
+    };
     let list = publish(hub, b"evil[.]example\nask Bob\n".to_vec(), "--label green --title Wave").await;
     assert!(is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
     assert_eq!(shown(&list).await.native["Event"]["info"], "Wave");

@@ -14,7 +14,8 @@ use crate::tests::intake::{ALICE, EVENT, event, options, publish};
 
 /// Version and container TLP of what the own hub serves.
 async fn served(hub: &ControlServices) -> (u64, String) {
-    let answer = hub.objects.wait_for_and_load_object(EVENT, ObjectQuery { wait_s: None, version: None }).await.unwrap();
+    let answer =
+        hub.objects.wait_for_and_load_object(EVENT, ObjectQuery { wait_s: None, version: None }).await.unwrap();
     (answer.summary.version, answer.units[0].tlp.to_string())
 }
 

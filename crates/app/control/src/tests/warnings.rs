@@ -20,8 +20,9 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
         hub.services.store.queues.put_delivery(&filler).unwrap();
     }
     let hub = hub.restart().await;
-    let shown =
-        objects::text::render_object(&hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap());
+    let shown = objects::text::render_object(
+        &hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap(),
+    );
     assert!(shown.contains(&format!("NOT DELIVERED: {QUEUED}")), "{shown}");
     let warnings = hub.control.status.collect_status().await.unwrap().warnings.join("\n");
     assert!(warnings.contains(&format!("1 object {QUEUED}: {EVENT}")), "{warnings}");

@@ -185,7 +185,11 @@ impl WithdrawalService {
     }
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.
-    pub async fn refresh_receipts_and_list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
+    pub async fn refresh_receipts_and_list(
+        &self,
+        object: Option<ObjectUuid>,
+        limit: usize,
+    ) -> Result<WithdrawalsResponse, ServiceError> {
         let (mut records, cases) = block_in_place(|| self.load_withdrawals(object))?;
 
         // Overdue ones come first, then the newest.

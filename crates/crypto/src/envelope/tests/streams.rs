@@ -19,7 +19,8 @@ fn encrypted(payload: &dyn Payload) -> Result<(EnvelopeHeader, Vec<u8>), Encrypt
     let addressing = Addressing::Audience { audience: *audience.id() };
     let draft = draft(&opening, payload);
     let key = audience.secret_bytes();
-    let header = encrypt::encrypt_and_write_envelope(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new()))?;
+    let header =
+        encrypt::encrypt_and_write_envelope(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new()))?;
     Ok((header, body))
 }
 
@@ -323,7 +324,8 @@ fn a_grant_with_a_payload_is_refused() {
     let key = grant.audience.secret_bytes();
     let mut body = Vec::new();
     let draft = draft(&opening, b"view");
-    grant.header = encrypt::encrypt_and_write_envelope(&draft, addressing, key, &[1; 32], &mut body, |_| Ok(stanzas)).unwrap();
+    grant.header =
+        encrypt::encrypt_and_write_envelope(&draft, addressing, key, &[1; 32], &mut body, |_| Ok(stanzas)).unwrap();
     grant.body = body;
     grant.leaf.binding = Binding(grant.header.digest().0);
     assert_eq!(grant.open(0).unwrap_err(), OpenError::GrantPayload);

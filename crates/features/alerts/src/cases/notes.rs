@@ -195,7 +195,8 @@ fn iter_elements_about<'v>(
     key: &str,
     about: &'v ObjectUuid,
 ) -> impl Iterator<Item = &'v Value> + use<'v> {
-    iter_live_elements(event, key).filter(move |element| parse_uuid_field(element, "object_uuid").as_ref() == Some(about))
+    iter_live_elements(event, key)
+        .filter(move |element| parse_uuid_field(element, "object_uuid").as_ref() == Some(about))
 }
 
 /// Builds the time line entry for one `element`, a note or a relationship, of a MISP `event`.
@@ -252,7 +253,9 @@ fn describe_linked_object(
     // Opening TLP:RED is logged and needs an explicit request, so such an object is listed without its title.
     let reader_without_red = reader.without_red_or_authorship();
     let title = match reader_without_red.resolve_visibility(&handle)?.grant() {
-        Some(title_grant) => reader_without_red.describe_and_log_red_read(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
+        Some(title_grant) => {
+            reader_without_red.describe_and_log_red_read(&handle, &title_grant)?.title.unwrap_or_default().to_owned()
+        }
         None => String::new(),
     };
 

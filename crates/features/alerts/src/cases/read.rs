@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use super::notes::{
-    get_text, iter_live_elements, list_annotations, list_object_notes, find_visible_publisher_name, rebuild_event,
+    find_visible_publisher_name, get_text, iter_live_elements, list_annotations, list_object_notes, rebuild_event,
     sort_and_trim_timeline,
 };
 use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};

@@ -149,7 +149,12 @@ impl NoteArguments {
     }
 }
 
-fn submit_form_and_print_result(client: &ControlClient, path: &str, form: &impl Serialize, output: Output) -> CommandResult {
+fn submit_form_and_print_result(
+    client: &ControlClient,
+    path: &str,
+    form: &impl Serialize,
+    output: Output,
+) -> CommandResult {
     let response: PublishResponse = client.post(path, form)?;
     output.print(&response, publish::format_publish_response);
     Ok(publish::exit_code(&response))

@@ -53,10 +53,11 @@ pub fn run_alert_command(client: &ControlClient, command: &AlertCommand, output:
             let alerts = client.get_with_query(ALERTS, build_filter_query(*open, *limit))?;
             output.print_success(&alerts, text::format_alert_list)
         }
-        AlertCommand::Show { id } => output.print_success(&client.get(&build_alert_path(id, ""))?, text::format_alert_detail),
-        AlertCommand::Ack { id } => {
-            output.print_success(&client.post(&build_alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement)
+        AlertCommand::Show { id } => {
+            output.print_success(&client.get(&build_alert_path(id, ""))?, text::format_alert_detail)
         }
+        AlertCommand::Ack { id } => output
+            .print_success(&client.post(&build_alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement),
 
         // An update and the closing all-clear are later versions of an alert that this hub has sent.
         AlertCommand::Update(arguments) => {

@@ -211,7 +211,9 @@ fn scan_objects<'c>(
         let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
 
         // Reference works such as ATT&CK, and texts copied from them, describe a subject without reporting it.
-        if reader.detect_and_remember_catalogue(&object) || is_only_in_copied_text(context, subject, &topic_matcher, &object) {
+        if reader.detect_and_remember_catalogue(&object)
+            || is_only_in_copied_text(context, subject, &topic_matcher, &object)
+        {
             return Ok(ControlFlow::Continue(()));
         }
 

@@ -183,7 +183,10 @@ impl ProfileCoverage {
         let notes = [
             more.then(|| format!("Only the newest {objects} objects are counted; older objects also match.")),
             (seen_with_objects < objects).then(|| {
-                format!("Related values and topics are based on {}.", format_count_with_noun(seen_with_objects, "recent object"))
+                format!(
+                    "Related values and topics are based on {}.",
+                    format_count_with_noun(seen_with_objects, "recent object")
+                )
             }),
             incomplete.then(|| "Some stored objects cannot be read.".to_owned()),
         ];

@@ -66,7 +66,8 @@ impl CatalogueBuilder {
 
         // The other clusters of a galaxy may still join an entity through an alias, as "Sofacy" is one of "APT28".
         // A record that finds no position becomes a new entity.
-        let similar = if source.is_galaxy() { self.match_clusters_to_entities(&unmatched, source) } else { BTreeMap::new() };
+        let similar =
+            if source.is_galaxy() { self.match_clusters_to_entities(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
             let position = similar.get(key).copied().or_else(|| self.find_group_for_cluster(record, source));
             self.merge_or_create_entity(position, key, record, source);
@@ -136,7 +137,11 @@ impl CatalogueBuilder {
     }
 
     /// Pairs clusters with entities that their galaxy does not describe yet, by the number of names that they share.
-    fn match_clusters_to_entities(&self, clusters: &[KeyedRecord<'_>], source: &ReferenceSource) -> BTreeMap<String, usize> {
+    fn match_clusters_to_entities(
+        &self,
+        clusters: &[KeyedRecord<'_>],
+        source: &ReferenceSource,
+    ) -> BTreeMap<String, usize> {
         let mut claims = BTreeMap::<usize, Vec<(usize, &String)>>::new();
         for (key, record) in clusters.iter().filter(|(_, record)| record.kind != TopicKind::Technique) {
             if let Some((shared_names, position)) = self.find_closest_entity(record, source) {
@@ -335,7 +340,8 @@ impl CatalogueBuilder {
             let catalogue = &self.catalogue;
             let Some(entity) = catalogue.entities.get(position) else { continue };
             let others = |alias: &EntityAlias| {
-                let meant = name_identity_key(entity.topic.kind, &alias.name).map(|key| catalogue.find_entity_indices(&key));
+                let meant =
+                    name_identity_key(entity.topic.kind, &alias.name).map(|key| catalogue.find_entity_indices(&key));
                 let others = meant.into_iter().flatten().filter(|other| *other != position);
                 Vec::from_iter(others.filter_map(|other| Some(catalogue.entities.get(other)?.topic.name.clone())))
             };

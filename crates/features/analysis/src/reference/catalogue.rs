@@ -53,7 +53,11 @@ impl ReferenceCatalogue {
         let topics = Vec::from_iter(NAMED_KINDS.into_iter().filter_map(|kind| Topic::new(kind, name)));
         let preferred =
             self.get_entities(topics.iter().filter_map(|topic| self.by_name.get(topic_identity_key(topic)).copied()));
-        if preferred.is_empty() { topics.iter().flat_map(|topic| self.find_matching_entities(topic)).collect() } else { preferred }
+        if preferred.is_empty() {
+            topics.iter().flat_map(|topic| self.find_matching_entities(topic)).collect()
+        } else {
+            preferred
+        }
     }
 
     /// The preferred topic of the entity that a spelling means; the spelling itself if it is unknown or ambiguous.
@@ -76,7 +80,9 @@ impl ReferenceCatalogue {
             return terms;
         }
         if let Some(entity) = self.find_entity(topic) {
-            terms.extend(self.list_names_to_match_in_titles(entity).iter().map(String::as_str).filter_map(to_headline_term));
+            terms.extend(
+                self.list_names_to_match_in_titles(entity).iter().map(String::as_str).filter_map(to_headline_term),
+            );
             return terms;
         }
 
@@ -203,7 +209,9 @@ impl ReferenceCatalogue {
 
     /// Offers the entities that a spelling can mean, if there are several.
     pub fn describe_ambiguity(&self, topic: &Topic) -> Option<String> {
-        let names = Vec::from_iter(sort_by_topic(self.find_matching_entities(topic)).iter().map(|entity| entity.topic.name.as_str()));
+        let names = Vec::from_iter(
+            sort_by_topic(self.find_matching_entities(topic)).iter().map(|entity| entity.topic.name.as_str()),
+        );
         let advice = "Only objects with this very name match; search for one of those to get its reports.";
         (names.len() > 1).then(|| format!("{} can mean {}. {advice}", topic.name, names.join(" or ")))
     }

@@ -46,8 +46,8 @@ impl Connector for ReferenceConnector {
 
 impl ReferenceConnector {
     pub(super) fn new(hub: &HubInfo, config: ReferenceConfig, catalogues: ReferenceStore) -> Self {
-        let schedule =
-            ConnectorSchedule::from_interval_s(config.polling_interval_s()).with_retry_max(config.polling_interval_s().min(RETRY_MAX_S));
+        let schedule = ConnectorSchedule::from_interval_s(config.polling_interval_s())
+            .with_retry_max(config.polling_interval_s().min(RETRY_MAX_S));
         let handle = ConnectorHandle::new(hub, "reference", &config.name, ConnectorDirection::Pull, schedule);
         Self { config, catalogues, handle, loaded: None }
     }

@@ -42,8 +42,8 @@ impl ReferenceCatalogue {
         let is_name = |known: &String| Phrase::of(known) == Phrase::of(name);
         let is_in_text = |known: &String| Phrase::of(known).is_some_and(|phrase| text.contain(&phrase));
 
-        let is_meant =
-            self.list_names_to_match_in_titles(entity).iter().any(is_name) || build_malware_phrases(entity).iter().any(is_in_text);
+        let is_meant = self.list_names_to_match_in_titles(entity).iter().any(is_name)
+            || build_malware_phrases(entity).iter().any(is_in_text);
         if is_meant && !is_generic_name(name) { Some(entity.topic.clone()) } else { None }
     }
 
@@ -78,10 +78,11 @@ impl ReferenceCatalogue {
 
     /// Whether both lists have known actors, and none of the first shares a name with one of the second.
     pub(crate) fn are_different_actors(&self, one: &[Topic], other: &[Topic]) -> bool {
-        let [one, other] =
-            [one, other].map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.find_matching_entities(topic))));
-        let overlaps =
-            |one: &Entity| other.iter().any(|other| equals_or_shares_name(one, other) || equals_or_shares_name(other, one));
+        let [one, other] = [one, other]
+            .map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.find_matching_entities(topic))));
+        let overlaps = |one: &Entity| {
+            other.iter().any(|other| equals_or_shares_name(one, other) || equals_or_shares_name(other, one))
+        };
         !one.is_empty() && !other.is_empty() && !one.iter().copied().any(overlaps)
     }
 }

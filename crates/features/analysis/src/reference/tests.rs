@@ -21,7 +21,11 @@ fn loaded(hub: &TestGateway) -> ReferenceStore {
 
 fn meant(store: &ReferenceStore, topic: &str) -> Vec<String> {
     let catalogue = store.load_catalogue().unwrap();
-    catalogue.find_matching_entities(&Topic::parse(topic).unwrap()).iter().map(|entity| entity.topic.name.clone()).collect()
+    catalogue
+        .find_matching_entities(&Topic::parse(topic).unwrap())
+        .iter()
+        .map(|entity| entity.topic.name.clone())
+        .collect()
 }
 
 fn decide(store: &ReferenceStore, action: AliasAction, topic: &str, alias: &str) -> Result<usize, String> {

@@ -169,7 +169,8 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 
             // This keeps an object that was ranked for its headline from appearing again among the other hits.
             let is_excluded = excluded_count > 0
-                && self.scan.reader.find_matching_value_indexes(&opened, &matcher, excluded_count).len() == excluded_count;
+                && self.scan.reader.find_matching_value_indexes(&opened, &matcher, excluded_count).len()
+                    == excluded_count;
             if is_excluded {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -186,7 +187,12 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     }
 
     /// Scores a matching object, and builds its hit with a snippet.
-    fn build_ranked_hit(&self, listed: VisibleObject, opened: &AuthorisedView, in_headlines: bool) -> (Rank, ListedHit) {
+    fn build_ranked_hit(
+        &self,
+        listed: VisibleObject,
+        opened: &AuthorisedView,
+        in_headlines: bool,
+    ) -> (Rank, ListedHit) {
         let context = self.scan.context;
         let schema = context.access.formats().schema(&opened.view().share().media_type);
         let units = opened.view().units();

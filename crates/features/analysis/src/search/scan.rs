@@ -135,8 +135,8 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         let mut seen = 0;
         let mut is_found = false;
         self.visit_matches(MatchMode::Prefixes, similar, 1, |_, opened| {
-            is_found =
-                opened.is_some_and(|opened| self.reader.find_matching_value_indexes(&opened, &matcher, count).len() == count);
+            is_found = opened
+                .is_some_and(|opened| self.reader.find_matching_value_indexes(&opened, &matcher, count).len() == count);
             seen += 1;
             Ok(if is_found || seen == SIMILAR_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
@@ -156,7 +156,8 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
             timeline.skip.extend(self.skipped_catalogues.borrow().iter().copied());
         }
         self.reader.visit_timeline(&timeline, expected, |listed, opened| {
-            if wants_reports && opened.as_ref().is_some_and(|opened| self.reader.detect_and_remember_catalogue(opened)) {
+            if wants_reports && opened.as_ref().is_some_and(|opened| self.reader.detect_and_remember_catalogue(opened))
+            {
                 self.skipped_catalogues.borrow_mut().insert(listed.handle.timeline_position());
                 return Ok(ControlFlow::Continue(()));
             }

@@ -22,7 +22,11 @@ const BACKGROUND: u16 = 1;
 /// Adds up the best place of each word, and returns a snippet of the best place of all. Each word is a group of alternative terms.
 ///
 /// Repetition adds nothing, so that long objects do not win by their length.
-pub(super) fn compute_score_and_snippet(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>]) -> (u16, Option<Snippet>) {
+pub(super) fn compute_score_and_snippet(
+    schema: &dyn Schema,
+    units: &Units,
+    words: &[Vec<SearchTerm>],
+) -> (u16, Option<Snippet>) {
     let mut best = BestMatches { weights: vec![0; words.len()], snippet: None, snippet_weight: 0 };
     for unit in units.iter() {
         for passage in passages(schema, &unit) {

@@ -24,7 +24,11 @@ pub struct ApproveArguments {
     reason: Option<String>,
 }
 
-pub(super) fn run_approve_command(client: &ControlClient, arguments: &ApproveArguments, output: Output) -> CommandResult {
+pub(super) fn run_approve_command(
+    client: &ControlClient,
+    arguments: &ApproveArguments,
+    output: Output,
+) -> CommandResult {
     let plan = files::read_file_or_stdin(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
     let hashed = File::open(&arguments.file).and_then(|mut file| hash_file(&mut file));
     let (hash, _) = hashed.map_err(|source| CommandError::file_error(&arguments.file, source))?;

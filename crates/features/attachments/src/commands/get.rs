@@ -217,7 +217,12 @@ fn download_with_retries(
     Ok(())
 }
 
-fn download_remaining_bytes(client: &ControlClient, target: &str, part: &mut PartialDownload, size: u64) -> Result<(), CommandError> {
+fn download_remaining_bytes(
+    client: &ControlClient,
+    target: &str,
+    part: &mut PartialDownload,
+    size: u64,
+) -> Result<(), CommandError> {
     let from = part.bytes;
     let bar = new_progress_bar("saving", part.bytes, size);
     let written = client.download(&format!("{target}/content"), from, |piece| {

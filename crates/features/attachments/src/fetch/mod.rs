@@ -230,14 +230,20 @@ impl FetchManager {
         stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))
     }
 
-    async fn acquire_permits_and_fetch(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
+    async fn acquire_permits_and_fetch(
+        &self,
+        item: &FileEntry,
+        stored: &StoredManifest,
+    ) -> Result<bool, FetchInterruption> {
         let new = || Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX));
         let streams = self.streams.lock().entry(stored.origin).or_insert_with(new).clone();
         // Neither semaphore is ever closed.
         let _stream = streams.acquire().await;
         let _receiving = self.receiving.acquire().await;
-        turn::fetch_missing_chunks(&self.context, item, stored, &|| self.update_fetch_state(item, |fetch| fetch.problem = None))
-            .await
+        turn::fetch_missing_chunks(&self.context, item, stored, &|| {
+            self.update_fetch_state(item, |fetch| fetch.problem = None)
+        })
+        .await
     }
 
     /// Decides whether to try again after the download of an attachment from the hub `origin` has broken off. `Ok`

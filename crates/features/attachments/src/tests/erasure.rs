@@ -12,8 +12,14 @@ async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(5 * MIB)).await;
     receiver.get(&id).await;
-    assert_eq!(backup::back_up_and_prune(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
-    assert_eq!(backup::back_up_and_prune(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes, 0);
+    assert_eq!(
+        backup::back_up_and_prune(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files,
+        1
+    );
+    assert_eq!(
+        backup::back_up_and_prune(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes,
+        0
+    );
     let backed_up = FileStage::Own.path(&backups.path().join("attachments"), &id);
     let files = [origin.path(FileStage::Own, &id), receiver.path(FileStage::Copy, &id), backed_up];
     let mut download = receiver.open(&receiver.reader(), &id).unwrap().stream_plaintext(0..u64::MAX);

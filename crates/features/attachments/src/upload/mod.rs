@@ -76,7 +76,11 @@ impl UploadService {
     }
 
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
-    pub async fn begin_or_resume(self: &Arc<Self>, uploader: Uploader, request: NewUpload) -> Result<UploadStatus, ServiceError> {
+    pub async fn begin_or_resume(
+        self: &Arc<Self>,
+        uploader: Uploader,
+        request: NewUpload,
+    ) -> Result<UploadStatus, ServiceError> {
         let id = block_in_place(|| self.create_or_find_upload(uploader, request))?;
         self.interrupt_append_and_read_status(uploader, &id).await
     }
@@ -95,7 +99,11 @@ impl UploadService {
 
     /// Returns [`NewUpload::tus_metadata`] of an unfinished upload. The metadata may name a person, and a withdrawal erases only
     /// the manifest, so it is destroyed with the upload's key.
-    pub(crate) fn load_tus_metadata(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
+    pub(crate) fn load_tus_metadata(
+        &self,
+        uploader: Uploader,
+        id: &ObjectUuid,
+    ) -> Result<Option<String>, ServiceError> {
         block_in_place(|| {
             let slot = self.find_own_slot(uploader, id)?;
             Ok(self.register.load_secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
@@ -239,7 +247,11 @@ impl UploadService {
             .ok_or_else(upload_not_found_error)
     }
 
-    async fn interrupt_and_lock_upload(&self, uploader: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
+    async fn interrupt_and_lock_upload(
+        &self,
+        uploader: Uploader,
+        id: &ObjectUuid,
+    ) -> Result<UploadGuard, ServiceError> {
         let find = || self.find_own_slot(uploader, id);
         let slot = block_in_place(find)?;
         let interrupt = self.stop.child_token();

@@ -18,7 +18,11 @@ use crate::directory::FileEntry;
 
 impl UploadService {
     /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
-    pub async fn plan_release(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
+    pub async fn plan_release(
+        self: &Arc<Self>,
+        uploader: Uploader,
+        id: &ObjectUuid,
+    ) -> Result<PublishResponse, ServiceError> {
         self.with_locked_upload(uploader, id, move |uploads, guard| {
             let (manifest, UploadSecret { key, upload }) = uploads.build_manifest(guard)?;
             let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };

@@ -113,9 +113,15 @@ impl UploadRegistry {
     }
 
     /// Marks an upload as finished and destroys its copy of the key, which is now in the manifest.
-    pub(super) fn finish_and_destroy_key(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
+    pub(super) fn finish_and_destroy_key(
+        &self,
+        slot: &UploadSlot,
+        answer: PublishResponse,
+    ) -> Result<(), ServiceError> {
         let entry = UploadRecord { answer: Some(answer), ..slot.entry() };
-        self.replace_record_if_registered(slot, entry, |entry| Ok(self.queue.replace_entry_and_destroy_document(slot.number, entry)?))
+        self.replace_record_if_registered(slot, entry, |entry| {
+            Ok(self.queue.replace_entry_and_destroy_document(slot.number, entry)?)
+        })
     }
 
     /// Destroys an entry with its key.

@@ -47,7 +47,11 @@ pub(super) struct UploadSession {
 
 impl UploadSession {
     /// Opens the upload and recovers its durable content. Blocks.
-    pub(super) fn open_and_recover(directory: Arc<AttachmentDirectory>, item: FileEntry, key: &ContentKey) -> io::Result<Self> {
+    pub(super) fn open_and_recover(
+        directory: Arc<AttachmentDirectory>,
+        item: FileEntry,
+        key: &ContentKey,
+    ) -> io::Result<Self> {
         let file = Arc::new(directory.open(&item)?);
         let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
 
@@ -60,7 +64,11 @@ impl UploadSession {
         };
         let chunks = if item.stage.is_complete() { file.layout.chunk_count() } else { file.recover(keep)? };
 
-        let tail = PartialChunkFile::load_and_repair(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
+        let tail = PartialChunkFile::load_and_repair(
+            directory.tail_path(&item.id),
+            file.layout.bytes_before(chunks),
+            &cipher,
+        )?;
         let hash = (chunks == 0).then(|| Hash::new(&SHA256));
         let session = Self { directory, item, file, cipher, chunks, tail, hash };
         session.item.set_stored_bytes(session.offset());

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use self::comparison::{NameMatch, ProductComparison, compare_product_versions, is_listed_model, match_name};
-use self::tree::{AdvisoryProductTree, ListedProduct, iter_array_field, get_text};
+use self::tree::{AdvisoryProductTree, ListedProduct, get_text, iter_array_field};
 use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, find_most_severe_verdict};
 use crate::product::{NameFit, RegisteredProduct, build_lookup_keys};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
@@ -95,7 +95,9 @@ impl Remediation {
                 url: get_text(remediation, "url").map(str::to_owned),
             },
             products: tree.resolve_product_ids(remediation, "product_ids"),
-            groups: iter_array_field(remediation, "group_ids").filter_map(|id| groups.get(&id.as_str()).copied()).collect(),
+            groups: iter_array_field(remediation, "group_ids")
+                .filter_map(|id| groups.get(&id.as_str()).copied())
+                .collect(),
         }
     }
 }
@@ -175,7 +177,10 @@ impl Advisory {
     ) -> Option<AssetMatchReason> {
         let (verdict, products) = self.assess_vulnerability(&self.unstated, compared)?;
         let vulnerabilities = self.list_affecting_vulnerabilities();
-        Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, self.find_first_product_label(&products)) })
+        Some(AssetMatchReason {
+            vulnerabilities,
+            ..self.build_reason(asset, verdict, self.find_first_product_label(&products))
+        })
     }
 
     /// The vulnerabilities that affect any of its products.

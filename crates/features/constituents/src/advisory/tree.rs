@@ -6,8 +6,8 @@ use cresset_interop::assets::Product;
 use serde_json::Value;
 
 use crate::product::{
-    ListedName, NameRole, ProductVersionSet, build_lookup_keys, expand_model_names, starts_like_version, parse_order_number,
-    split_name_and_version, strip_case_and_punctuation,
+    ListedName, NameRole, ProductVersionSet, build_lookup_keys, expand_model_names, parse_order_number,
+    split_name_and_version, starts_like_version, strip_case_and_punctuation,
 };
 
 /// Maximum depth to which product relationships are resolved, since they may be cyclic.
@@ -74,7 +74,9 @@ impl<'d> BranchContext<'d> {
             "product_name" => self.product = name,
             "product_version" | "product_version_range" => self.version = name,
             // Cisco gives only the series, such as 15.2, as the version. The exact release is in this child branch.
-            "service_pack" | "patch_level" if name.is_some_and(|name| starts_like_version(name) && name.contains('.')) => {
+            "service_pack" | "patch_level"
+                if name.is_some_and(|name| starts_like_version(name) && name.contains('.')) =>
+            {
                 self.version = name;
             }
             _ => {}
@@ -121,7 +123,8 @@ impl ListedProduct {
 
     /// The products in a title that begins with the vendor, as CISA writes them. The tree may list only their parts or models.
     pub(super) fn from_title(title: &str, tree: &Value) -> Option<Self> {
-        let vendors = iter_array_field(tree, "branches").filter(|branch| get_text(branch, "category") == Some("vendor"));
+        let vendors =
+            iter_array_field(tree, "branches").filter(|branch| get_text(branch, "category") == Some("vendor"));
         let begins_title = |vendor: &&str| vendor.split([' ', ',']).next() == title.split(' ').next();
         let vendor = vendors.filter_map(|branch| get_text(branch, "name")).find(begins_title)?;
         let (name, version) = split_name_and_version(title);
@@ -139,7 +142,8 @@ impl AdvisoryProductTree {
     pub(super) fn from_csaf(tree: &Value) -> Self {
         let mut read = Self::default();
         read.add_branches(tree, BranchContext::default());
-        iter_array_field(tree, "full_product_names").for_each(|product| read.add_product(product, BranchContext::default()));
+        iter_array_field(tree, "full_product_names")
+            .for_each(|product| read.add_product(product, BranchContext::default()));
         let mut waiting: Vec<Relationship<'_>> = iter_array_field(tree, "relationships")
             .chain(iter_array_field(tree, "product_paths"))
             .filter_map(parse_relationship)
@@ -222,7 +226,9 @@ impl AdvisoryProductTree {
     /// Adds the order numbers from a product's identification helper, and from brackets in its own name.
     fn add_order_numbers(&mut self, product: &Value, listed: &mut ListedProduct) {
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        for number in iter_array_field(helper, "model_numbers").chain(iter_array_field(helper, "skus")).filter_map(Value::as_str) {
+        for number in
+            iter_array_field(helper, "model_numbers").chain(iter_array_field(helper, "skus")).filter_map(Value::as_str)
+        {
             listed.numbers.extend(parse_order_number(number));
             self.keys.extend(parse_order_number(number));
         }

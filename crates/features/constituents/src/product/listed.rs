@@ -79,7 +79,12 @@ impl ListedName {
                 let letters = if model.starts_with_digit() { before } else { None };
                 Vec::from_iter(letters.into_iter().chain([model]).cloned())
             };
-            return self.words.iter().filter(|word| word.is_model_number() && !word.is_optional).map(with_letters).collect();
+            return self
+                .words
+                .iter()
+                .filter(|word| word.is_model_number() && !word.is_optional)
+                .map(with_letters)
+                .collect();
         }
 
         let ends_in_model = self.words.iter().rfind(|word| !word.is_optional).is_some_and(Word::is_model_number);

@@ -176,8 +176,10 @@ impl RegisteredProduct {
         let all = &self.written.words;
         self.find_order_number_spans().filter(|(.., number)| numbers.contains(number)).any(|(start, end, number)| {
             let others = Vec::from_iter(all.iter().take(start).chain(all.iter().skip(end)).cloned());
-            let has_vendor =
-                names.iter().flat_map(|name| &name.vendors).any(|vendor| !find_vendor_prefix_ends(all, vendor).is_empty());
+            let has_vendor = names
+                .iter()
+                .flat_map(|name| &name.vendors)
+                .any(|vendor| !find_vendor_prefix_ends(all, vendor).is_empty());
             others.is_empty()
                 || (number.len() >= UNIQUE_NUMBER_BYTES && (has_vendor || start == 0))
                 || names.iter().any(|name| self.match_spelling(&others, name) >= Some(NameFit::Part))
@@ -383,7 +385,8 @@ fn select_lookup_keys(name: &[Word]) -> Vec<String> {
     };
     // A bare number at the end may be a version, which the advisory has elsewhere.
     let is_bare = |word: &Word| !word.is_attached && word.text.bytes().all(|byte| byte.is_ascii_digit());
-    let mut chosen = Vec::from_iter(name.iter().enumerate().filter(|(_, word)| word.is_model_number()).map(|(at, _)| at));
+    let mut chosen =
+        Vec::from_iter(name.iter().enumerate().filter(|(_, word)| word.is_model_number()).map(|(at, _)| at));
     if chosen.iter().filter_map(|at| name.get(*at)).all(is_bare) {
         chosen.push(name.iter().rposition(is_telling).unwrap_or(0));
     }

@@ -239,7 +239,13 @@ async fn read_feed(
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
         let entry = serde_json::from_str::<RolieEntry>(entry.get());
         let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
-        ListedAdvisory::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.parse_label())
+        ListedAdvisory::new(
+            &url,
+            &entry.content.src,
+            &entry.updated,
+            &entry.link.unwrap_or_default(),
+            list.parse_label(),
+        )
     });
     Ok(keep_valid_and_report_invalid(listed, report))
 }

@@ -42,8 +42,10 @@ impl Connector for CsafFetcher {
         if self.publisher.check_ready().is_err() {
             return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }
-        let report =
-            self.fetch_and_publish_advisories().await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
+        let report = self
+            .fetch_and_publish_advisories()
+            .await
+            .map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
         let FetchSummary { published, skipped, failed, .. } = report;
         tracing::info!(provider = self.config.name, published, skipped, failed, "fetched advisories");
         self.handle.set_backlog(failed as u64);
@@ -88,7 +90,8 @@ impl CsafFetcher {
                     self.import_advisory_if_new(file, document, &mut batch, &mut report).await?;
                 }
                 Err(error) => {
-                    let probe = record_failure_and_probe_provider(source, &file, error, &mut outages_in_a_row, &mut report);
+                    let probe =
+                        record_failure_and_probe_provider(source, &file, error, &mut outages_in_a_row, &mut report);
                     if let Err(unavailable) = probe.await {
                         break Err(unavailable);
                     }

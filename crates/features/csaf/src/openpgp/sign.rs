@@ -49,7 +49,10 @@ impl SigningKey {
 
     /// An armored detached signature, dated `time` or, if that is earlier, the key's creation.
     pub(crate) fn sign(&self, document: &[u8], time: u32) -> String {
-        packet::encode_ascii_armor("SIGNATURE", &self.build_signature_packet(BINARY_DOCUMENT, document, time.max(self.created), &[]))
+        packet::encode_ascii_armor(
+            "SIGNATURE",
+            &self.build_signature_packet(BINARY_DOCUMENT, document, time.max(self.created), &[]),
+        )
     }
 
     fn build_signature_packet(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {

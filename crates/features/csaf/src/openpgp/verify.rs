@@ -97,7 +97,10 @@ impl Certificate {
             }
         }
 
-        Ok(Self { fingerprint: packet::compute_hex_fingerprint(body), signing_keys: select_signing_keys(&primary, &subkeys) })
+        Ok(Self {
+            fingerprint: packet::compute_hex_fingerprint(body),
+            signing_keys: select_signing_keys(&primary, &subkeys),
+        })
     }
 }
 

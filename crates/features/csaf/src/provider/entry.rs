@@ -109,7 +109,9 @@ impl AdvisoryCatalogue<'_> {
         // If the ID is withheld, the object's UUID is used instead.
         let terms =
             [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(SearchTerm::Element).collect();
-        self.build_entries_with_unique_paths(self.reader.scan_candidates(&Query { terms: vec![terms], ..Query::default() }))
+        self.build_entries_with_unique_paths(
+            self.reader.scan_candidates(&Query { terms: vec![terms], ..Query::default() }),
+        )
     }
 
     /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID

@@ -24,7 +24,8 @@ async fn problem(hub: &TestGateway, source: SourceConfig) -> String {
 }
 
 async fn counts(hub: &TestGateway, source: SourceConfig) -> (usize, usize, usize) {
-    let FetchSummary { published, skipped, failed, .. } = CsafFetcher::new(&hub.context, source).fetch_and_publish_advisories().await.unwrap();
+    let FetchSummary { published, skipped, failed, .. } =
+        CsafFetcher::new(&hub.context, source).fetch_and_publish_advisories().await.unwrap();
     (published, skipped, failed)
 }
 
@@ -89,7 +90,11 @@ async fn a_provider_changes_no_other_advisory_and_leads_to_no_other_internal_ser
     assert_eq!(index(&hub, "green").await, "ours ");
 
     vendor.list_key(&format!("{}/.well-known/csaf/key.asc", internal.server.url()));
-    let error = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch_and_publish_advisories().await.unwrap_err().to_string();
+    let error = CsafFetcher::new(&hub.context, source(&vendor.server))
+        .fetch_and_publish_advisories()
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("not on the public internet") && internal.requests.lock().is_empty(), "{error}");
 }
 
@@ -120,7 +125,11 @@ async fn a_missing_feed_and_an_invalid_entry_fail_alone_and_are_reported() {
     let mut metadata: Value = serde_json::from_str(&vendor.files.lock()["provider-metadata.json"]).unwrap();
     metadata["distributions"] = json!([{ "rolie": { "feeds": feeds } }]);
     vendor.put("provider-metadata.json", metadata.to_string());
-    let error = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch_and_publish_advisories().await.unwrap_err().to_string();
+    let error = CsafFetcher::new(&hub.context, source(&vendor.server))
+        .fetch_and_publish_advisories()
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("status 404"), "{error}");
 
     let feed = |entries: Value| json!({ "feed": { "entry": entries } }).to_string();
@@ -147,7 +156,10 @@ async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
     }
     let mut fetcher = CsafFetcher::new(&hub.context, source(&vendor.server));
     vendor.put("a.json", "slow down".to_owned());
-    assert_eq!(fetcher.run_sync_step(StepTrigger::Schedule).await.unwrap_err().retry_after, Some(Duration::from_secs(600)));
+    assert_eq!(
+        fetcher.run_sync_step(StepTrigger::Schedule).await.unwrap_err().retry_after,
+        Some(Duration::from_secs(600))
+    );
     assert_eq!(index(&hub, "white").await, "");
     vendor.put("a.json", "busy".to_owned());
     assert!(problem(&hub, source(&vendor.server)).await.contains("status 503"));

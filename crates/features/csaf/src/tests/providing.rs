@@ -158,7 +158,8 @@ async fn an_embargoed_advisory_is_released_and_served_when_its_date_comes() {
     assert_eq!(index(&hub, "", "/.well-known/csaf").await, "2026/soon.json\n");
     let publisher = &hub.context.publisher;
     let released = async {
-        let is_kept = |uuid| publisher.was_kept_local(publisher.list_known_versions(uuid).unwrap().last().unwrap()).unwrap();
+        let is_kept =
+            |uuid| publisher.was_kept_local(publisher.list_known_versions(uuid).unwrap().last().unwrap()).unwrap();
         while due.iter().any(is_kept) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -38,7 +38,9 @@ impl BlockLists {
     pub fn refresh_and_report_status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
         let sources = self
-            .with_refreshed_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, true))?
+            .with_refreshed_own_view(Arc::downgrade(&request), |view| {
+                self.summarise_sources_and_update_waiting(view, true)
+            })?
             .unwrap_or_default();
         let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.are_newest_withheld_by_pap()?;
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
@@ -94,7 +96,9 @@ impl BlockLists {
         self.decisions.update(|decisions| apply_growth_action(decisions, &hub.id, action, &waiting, now))?;
 
         // Update the list of waiting sources now, without waiting for the next background check.
-        self.with_refreshed_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, false))?;
+        self.with_refreshed_own_view(Arc::downgrade(&request), |view| {
+            self.summarise_sources_and_update_waiting(view, false)
+        })?;
 
         Ok((hub.domain.clone(), count_decided_values(action, &before)))
     }
@@ -175,7 +179,8 @@ impl BlockLists {
             return Ok(());
         }
 
-        self.decisions.update(|decisions| due.iter().for_each(|hub| decisions.get_or_insert_source(hub).accept_until(cutoff)))
+        self.decisions
+            .update(|decisions| due.iter().for_each(|hub| decisions.get_or_insert_source(hub).accept_until(cutoff)))
     }
 
     /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
@@ -207,7 +212,8 @@ impl BlockLists {
             let mut status = summarise_source(&parts);
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
             if all_limits || status.waiting > 0 {
-                status.limit = growth::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
+                status.limit =
+                    growth::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
             }
             sources.push(status);
         }

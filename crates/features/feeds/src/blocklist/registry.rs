@@ -26,7 +26,11 @@ pub(super) struct ValueTableRegistry {
 
 impl ValueTableRegistry {
     /// Checks policy, and returns the table of what the reader sees.
-    pub(super) fn get_or_load_visible_table(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
+    pub(super) fn get_or_load_visible_table(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+    ) -> Result<VisibleTable, StoreError> {
         let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(None) };
         let digest = grant.digest();
         let find_loaded = || find_table_for_grant(self.tables.lock().get(&handle.object)?, digest);

@@ -51,8 +51,9 @@ impl BlockLists {
 
     /// Waits until the earlier requests with the same rights are served.
     pub(super) async fn wait_in_queue(&self, principal: Principal, output: OutputTarget) -> OwnedMutexGuard<()> {
-        let rights =
-            ViewCacheKey::from_reader(&self.context.access.reader(principal, output, Weak::new()).with_normalised_principal());
+        let rights = ViewCacheKey::from_reader(
+            &self.context.access.reader(principal, output, Weak::new()).with_normalised_principal(),
+        );
         let queue = self.cache.get_or_create_view(&rights).queue.clone();
         queue.lock_owned().await
     }

@@ -70,7 +70,8 @@ impl ListSourceConfig {
         let mut names = BTreeSet::new();
         sources.iter().try_for_each(|source| {
             let is_unique = names.insert(source.name.to_ascii_lowercase());
-            let checked = if is_unique { source.validate() } else { Err("another section has the same name".to_owned()) };
+            let checked =
+                if is_unique { source.validate() } else { Err("another section has the same name".to_owned()) };
             checked.map_err(|reason| format!("[[list]] `{}` cannot be used: {reason}", source.name))
         })
     }

@@ -78,7 +78,15 @@ impl Bench {
     }
 
     fn stored_editions(&self, feed: &ObjectUuid) -> usize {
-        self.hub.hub.services.catalog.load_version_history(feed).unwrap().iter().filter(|it| it.data_key.is_some()).count()
+        self.hub
+            .hub
+            .services
+            .catalog
+            .load_version_history(feed)
+            .unwrap()
+            .iter()
+            .filter(|it| it.data_key.is_some())
+            .count()
     }
 }
 

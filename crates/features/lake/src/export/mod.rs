@@ -174,7 +174,10 @@ impl LakeExporter<'_> {
     }
 
     /// Resolves the account setting. `owner` is the account id in the manifest. A configured lake stays pinned to its account.
-    fn resolve_and_pin_account(&self, owner: Option<String>) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
+    fn resolve_and_pin_account(
+        &self,
+        owner: Option<String>,
+    ) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
         let ExportTrigger::Configuration(lake) = self.trigger else {
@@ -197,7 +200,8 @@ impl LakeExporter<'_> {
 
     /// Removes all rows from the lake's tables.
     fn clear_tables(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
-        let mut state = LakeState::load_or_reset(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
+        let mut state =
+            LakeState::load_or_reset(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
         state.delete_part_files_except(self.target, |_| false)?;
         if stored.is_none() {
             return Ok(());

@@ -29,7 +29,11 @@ impl LakePart {
     }
 
     /// Scans the part's feed range, and shortens the range if `weight_max` is reached.
-    pub(super) fn scan_and_update_fingerprints(&mut self, scanner: &FeedScanner<'_>, weight_max: u64) -> Result<(), StoreError> {
+    pub(super) fn scan_and_update_fingerprints(
+        &mut self,
+        scanner: &FeedScanner<'_>,
+        weight_max: u64,
+    ) -> Result<(), StoreError> {
         let scanned = scanner.scan(self.after, self.until, weight_max)?;
         self.until = scanned.until;
         self.weight = scanned.weight;

@@ -109,7 +109,10 @@ impl FeedScanner<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    pub(super) fn load_sightings_with_fingerprint(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
+    pub(super) fn load_sightings_with_fingerprint(
+        &self,
+        member: &LakeObject,
+    ) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
         let sightings = self.context.sightings.list_visible(self.reader, &member.current.handle)?;
         let facts: Vec<_> =
             sightings.iter().map(|visible| (visible.reported.sighting.uuid, visible.is_attributable)).collect();

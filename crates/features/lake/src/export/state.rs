@@ -33,7 +33,11 @@ pub(super) struct LakeState {
 
 impl LakeState {
     /// Reconciles a manifest with the existing files. Drops parts that predate a restore of the hub or have another format.
-    pub(super) fn load_or_reset(target: &dyn LakeTarget, access: &AccessService, manifest: Manifest) -> Result<Self, LakeError> {
+    pub(super) fn load_or_reset(
+        target: &dyn LakeTarget,
+        access: &AccessService,
+        manifest: Manifest,
+    ) -> Result<Self, LakeError> {
         let mut files = list_part_files(target)?;
 
         let parts = if manifest.format == FORMAT {

@@ -128,8 +128,10 @@ impl<'a> ObjectRowBuilder<'a> {
         let mut marking = self.object_marking.clone();
         let header_kinds = [UnitKind::Container, UnitKind::Other];
         let title = self.collect_texts_and_merge_markings(&header_kinds, FieldRoles::TITLE, 1, &mut marking).pop();
-        let creator = self.collect_texts_and_merge_markings(&header_kinds, FieldRoles::CREATOR_NAME, 1, &mut marking).pop();
-        let labels = self.collect_texts_and_merge_markings(&[UnitKind::Tag], FieldRoles::OBJECT_LABEL, usize::MAX, &mut marking);
+        let creator =
+            self.collect_texts_and_merge_markings(&header_kinds, FieldRoles::CREATOR_NAME, 1, &mut marking).pop();
+        let labels =
+            self.collect_texts_and_merge_markings(&[UnitKind::Tag], FieldRoles::OBJECT_LABEL, usize::MAX, &mut marking);
         let tags = Value::from(labels).to_string();
 
         let media_type = &self.view.share().media_type;
@@ -140,7 +142,13 @@ impl<'a> ObjectRowBuilder<'a> {
     }
 
     /// Returns up to `limit` texts with this role, and tightens `marking` by that of each unit that supplies one.
-    fn collect_texts_and_merge_markings(&self, kinds: &[UnitKind], role: FieldRoles, limit: usize, marking: &mut Marking) -> Vec<String> {
+    fn collect_texts_and_merge_markings(
+        &self,
+        kinds: &[UnitKind],
+        role: FieldRoles,
+        limit: usize,
+        marking: &mut Marking,
+    ) -> Vec<String> {
         let units = self.view.units();
         let schema = self.formats.schema(&self.view.share().media_type);
 

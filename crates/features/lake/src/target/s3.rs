@@ -162,7 +162,8 @@ impl Bucket {
         loop {
             // Signatures expire, so each attempt gets a new one.
             let signed = self.sign_url(verb, key, query);
-            let request = self.remote.build_request_with_query(to_http_method(verb), key, signed.query()).body(body.clone());
+            let request =
+                self.remote.build_request_with_query(to_http_method(verb), key, signed.query()).body(body.clone());
             let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
 
             // If the server asks for a longer pause than ours, fail and leave the waiting to the export's

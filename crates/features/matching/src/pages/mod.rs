@@ -164,7 +164,8 @@ async fn render_query_page(
         }
     }
 
-    let page = viewer.new_page(MATCHING, format!("Query for {}", text::format_count_with_noun(query.values.len(), "value")));
+    let page =
+        viewer.new_page(MATCHING, format!("Query for {}", text::format_count_with_noun(query.values.len(), "value")));
     render_with_status(form.status(), &QueryPage { page, query, form, choices })
 }
 

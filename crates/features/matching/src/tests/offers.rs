@@ -131,6 +131,12 @@ async fn a_message_about_a_matchable_object_is_no_source() {
     let text = "Seen it?".to_owned();
     let form = MessageForm { kind, about, text, ..MessageForm::default() };
     net.at.alerts.send_message(&AlertAuthor::operator(), form).await.unwrap();
-    let sources = net.at.refresh_and_list_offer_sources(&net.at.pin_account_and_create_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
+    let sources = net
+        .at
+        .refresh_and_list_offer_sources(
+            &net.at.pin_account_and_create_reader(None).unwrap(),
+            &mut net.at.offering.lock(),
+        )
+        .unwrap();
     assert_eq!(Vec::from_iter(sources.iter().map(|source| source.handle.object.uuid)), [id]);
 }

@@ -115,7 +115,9 @@ async fn erasing_a_data_subject_destroys_the_query() {
     let net = Net::holding(&["held.example"]).await;
     let erased = net.send(&["jane.doe@mail.example"]).await;
     let kept = net.send(&["other.example"]).await;
-    net.ee.search_and_erase_selected(&SubjectValueMatcher::new("Jane.Doe@mail.example").unwrap(), &mut |_| Ok(true)).unwrap();
+    net.ee
+        .search_and_erase_selected(&SubjectValueMatcher::new("Jane.Doe@mail.example").unwrap(), &mut |_| Ok(true))
+        .unwrap();
     assert!(net.ee.wait_for_results(erased, 0).await.is_err() && net.ee.wait_for_results(kept, 0).await.is_ok());
 }
 

@@ -18,7 +18,7 @@ use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, spawn_and_delay_not_found, build_success_response};
+use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::account_organisation;

@@ -52,7 +52,7 @@ use self::paths::{with_named_parameters, with_path_alias};
 use self::state::Api;
 
 pub(crate) use proposals::import_proposals;
-pub(crate) use release::{format_withholding_reasons, collect_recipient_countries};
+pub(crate) use release::{collect_recipient_countries, format_withholding_reasons};
 pub(crate) use state::ApiState;
 
 /// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients

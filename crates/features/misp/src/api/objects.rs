@@ -14,7 +14,7 @@ use super::editing::random_uuid;
 use super::elements::{ElementChange, build_attribute_deletions, live_attributes};
 use super::error::{ApiError, forbidden_error};
 use super::params::MispParams;
-use super::saving::{spawn_and_delay_not_found, build_success_response};
+use super::saving::{build_success_response, spawn_and_delay_not_found};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 

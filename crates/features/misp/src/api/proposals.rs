@@ -22,7 +22,7 @@ use super::proposal_resolution::{
     PROPOSAL, Resolution, accept_or_discard_proposal, find_open_proposal, pick_state_fields,
 };
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{prepare_and_save, spawn_and_delay_not_found, build_success_response};
+use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::ids::parse_json_uuid;

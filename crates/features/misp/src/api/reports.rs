@@ -12,7 +12,7 @@ use super::elements::ElementChange;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{spawn_and_delay_not_found, build_success_response};
+use super::saving::{build_success_response, spawn_and_delay_not_found};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 use crate::reader::{EventReader, EventView, ListingScope};

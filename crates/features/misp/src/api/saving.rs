@@ -110,7 +110,11 @@ async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingV
 }
 
 /// Publishes a version without review, and records it as the contribution of the caller's organisation.
-async fn publish_without_review(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
+async fn publish_without_review(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    mut pending: PendingVersion,
+) -> Result<SavedEvent> {
     // Share the document instead of moving it: if publishing is delayed, a copy is kept for its organisation to read.
     let document = PublishDocument::from(std::mem::take(&mut pending.document));
 

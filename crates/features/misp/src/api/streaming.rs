@@ -63,9 +63,9 @@ pub(super) async fn stream_response(
 
     cresset_tasks::spawn_blocking(move || {
         // Bulk exports run at a lower thread priority than quick look-ups.
-        let outcome = output
-            .lane()
-            .run_at_lane_priority(|| work(&api.events.create_reader(&caller, output, writer.request.clone()), &mut writer));
+        let outcome = output.lane().run_at_lane_priority(|| {
+            work(&api.events.create_reader(&caller, output, writer.request.clone()), &mut writer)
+        });
         // This fails only if the client has disconnected, or if an error comes after the first byte.
         let _ = match outcome {
             Ok(()) => writer.finish(),

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::elements::{EditedElement, ElementChange, edit_own_element, element_to_json};
 use super::error::{ApiError, Result};
-use super::saving::{spawn_and_delay_not_found, build_success_response};
+use super::saving::{build_success_response, spawn_and_delay_not_found};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};

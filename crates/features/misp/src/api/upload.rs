@@ -119,7 +119,12 @@ fn split_path(path: &RawPathParams) -> (String, Vec<String>) {
 }
 
 /// Decodes a body and resolves its sharing groups. Also returns whether it is a server's push.
-fn decode_body_and_detect_push(api: &ApiState, body: Vec<u8>, may_push: bool, is_server: bool) -> Result<(bool, Vec<u8>)> {
+fn decode_body_and_detect_push(
+    api: &ApiState,
+    body: Vec<u8>,
+    may_push: bool,
+    is_server: bool,
+) -> Result<(bool, Vec<u8>)> {
     let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
 
     // A proxy may have replaced the user agent.

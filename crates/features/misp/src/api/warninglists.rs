@@ -87,6 +87,7 @@ fn find_matches_by_value(lists: &WarningLists, values: Vec<String>) -> Map<Strin
 }
 
 fn parse_values(body: &[u8]) -> Result<Vec<String>> {
-    let values = params::parse_string_list(&params::parse_json_within_limit::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
+    let values = params::parse_string_list(&params::parse_json_within_limit::<Value>(body)?)
+        .filter(|values| values.len() <= VALUES_MAX);
     values.ok_or_else(|| ApiError::bad_request(format!("Send a list of at most {VALUES_MAX} strings.")))
 }

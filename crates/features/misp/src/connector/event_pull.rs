@@ -18,7 +18,7 @@ use super::source::PullSource;
 use super::{
     ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, clusters, missing,
 };
-use crate::api::{format_withholding_reasons, collect_recipient_countries};
+use crate::api::{collect_recipient_countries, format_withholding_reasons};
 use crate::contributions::ownership_claim;
 use crate::organisations::host_organisation;
 

@@ -231,7 +231,9 @@ impl EventPush<'_> {
 
         // Load the event as the server may see it. `known` lists the elements of all our versions, to tell them
         // from the server's own.
-        let Some(mut body) = connector.run_as_server_account(move |reader| load_and_record_for_push(reader, event)).await? else {
+        let Some(mut body) =
+            connector.run_as_server_account(move |reader| load_and_record_for_push(reader, event)).await?
+        else {
             return Ok(UpdateAttempt::Hidden);
         };
         let known = connector.run_as_server_account(move |reader| reader.collect_known_elements(&event)).await?;

@@ -92,7 +92,11 @@ impl DraftHead {
     }
 
     /// Appends members, whose marked units are among `units`. `None` if one of them can restrict other elements.
-    pub(super) fn append_if_unrestricted(&mut self, members: &[EventMember<'_>], units: &Units) -> Option<Vec<NewChunk>> {
+    pub(super) fn append_if_unrestricted(
+        &mut self,
+        members: &[EventMember<'_>],
+        units: &Units,
+    ) -> Option<Vec<NewChunk>> {
         let restricted = self.index_units_and_find_restricted(members, units, None);
         let is_plain = restricted.is_empty() && !members.iter().any(|member| member.names_target);
         is_plain.then(|| self.append_members_and_chunk(members, &restricted))

@@ -93,7 +93,9 @@ impl Hub {
     /// Pulls the one event as a MISP server does, by MISP's own rules.
     async fn pull(&self, key: &str, held: &mut Option<Value>) -> String {
         let index = self.done(key, "/events/index", json!({ "minimal": 1, "published": 1 })).await;
-        let is_newer = |line: &&Value| held.as_ref().is_none_or(|held| misp::parse_saved_timestamp(held) < misp::parse_saved_timestamp(line));
+        let is_newer = |line: &&Value| {
+            held.as_ref().is_none_or(|held| misp::parse_saved_timestamp(held) < misp::parse_saved_timestamp(line))
+        };
         if let Some(line) = index.as_array().unwrap().iter().find(is_newer) {
             let target =
                 format!("/events/view/{}/deleted[]:0/deleted[]:1/excludeLocalTags:1", line["uuid"].as_str().unwrap());

@@ -143,7 +143,10 @@ impl EventReader<'_> {
             }
             None => None,
         };
-        Ok(self.attach_status_or_use_placeholder(entry, authorised.and_then(|authorised| self.register_ids_and_render(authorised))))
+        Ok(self.attach_status_or_use_placeholder(
+            entry,
+            authorised.and_then(|authorised| self.register_ids_and_render(authorised)),
+        ))
     }
 
     /// Like [`Self::open_draft`], for only some of its elements.
@@ -272,8 +275,9 @@ impl EventReader<'_> {
 
     pub(super) fn load_draft_index_entry(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
         let load = || self.contributions().load_draft_view(entry);
-        let make =
-            |authorised: AuthorisedView| Some(DraftIndexEntry(self.register_ids_and_render(authorised)?.to_index_entry()?.pack()));
+        let make = |authorised: AuthorisedView| {
+            Some(DraftIndexEntry(self.register_ids_and_render(authorised)?.to_index_entry()?.pack()))
+        };
         let line =
             self.with_author_access_to_draft(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
         Ok(match line.and_then(|line| line.0.unpack()) {

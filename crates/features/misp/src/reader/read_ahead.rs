@@ -138,7 +138,11 @@ impl EventReader<'_> {
         let mut opened = opened.into_iter();
         let render = |handle: &ObjectHandle| {
             let authorised = if is_converted(handle) { None } else { opened.next()? }?;
-            let event = if are_registered { self.render_authorised_view(authorised) } else { self.register_ids_and_render(authorised) }?;
+            let event = if are_registered {
+                self.render_authorised_view(authorised)
+            } else {
+                self.register_ids_and_render(authorised)
+            }?;
             Some(event.with_local_tags(self.local_tags_of(&handle.object.uuid)))
         };
         Ok(handles.iter().map(render).collect())

@@ -128,7 +128,10 @@ impl EventReader<'_> {
     }
 
     /// The event that a visible annotation event refers to, and the account's read permission for the annotation event.
-    fn find_annotated_event_and_grant(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
+    fn find_annotated_event_and_grant(
+        &self,
+        handle: &ObjectHandle,
+    ) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
         let about = self.load_index_entry(handle)?.and_then(|line| line.annotated_event());
         Ok(about.zip(self.decide_visibility(handle)?.grant()))
     }

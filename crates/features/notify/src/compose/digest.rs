@@ -74,7 +74,8 @@ fn compose_asset_match_notice(
     // mentioned by id only.
     let items = load_items(sources, account, objects)?;
     let exploited = sources.concerns.list_exploited_by_cve(account, objects)?;
-    let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.parse_tlp_or_red() <= config.ceiling).collect();
+    let carried: Vec<&ConcernItem> =
+        items.iter().filter(|item| item.object.parse_tlp_or_red() <= config.ceiling).collect();
 
     let Some(tlp) = choose_notice_tlp(&items, !exploited.is_empty(), config.ceiling) else { return Ok(None) };
     let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp, format_heading(items.len()));

@@ -129,7 +129,12 @@ async fn handle_channel_form(
 }
 
 /// Sends a test message, and shows the page with the error if it is not accepted.
-async fn send_test_and_show_result(notifier: &Notifier, viewer: &Viewer, name: &str, mut page: ChannelPage) -> PageResult {
+async fn send_test_and_show_result(
+    notifier: &Notifier,
+    viewer: &Viewer,
+    name: &str,
+    mut page: ChannelPage,
+) -> PageResult {
     let status = notifier.send_test_message(name).await?;
     let Some(error) = status.target.error.clone() else { return redirect_with_confirmation(name, "test") };
 
@@ -188,7 +193,8 @@ impl ChannelPage {
         let channel = ChannelRow::new(status.ok_or_else(PageError::not_found)?, viewer);
         let subscription = notifier.subscription(name)?;
         let topics = NotificationTopic::ADJUSTABLE.into_iter().filter(|topic| *topic != NotificationTopic::Watch);
-        let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::humanise_identifier(severity)));
+        let severities =
+            Severity::ALL.iter().map(|severity| (severity.to_string(), text::humanise_identifier(severity)));
 
         Ok(Self {
             page: viewer.new_page(SUBSCRIPTIONS, name),

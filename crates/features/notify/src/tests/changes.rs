@@ -109,7 +109,10 @@ async fn an_erased_value_is_no_longer_watched() {
     };
     running.notifier.override_subscription("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
     let erase = |value| {
-        running.notifier.search_and_erase_selected(&SubjectValueMatcher::new(value).unwrap(), &mut |_| Ok(true)).unwrap();
+        running
+            .notifier
+            .search_and_erase_selected(&SubjectValueMatcher::new(value).unwrap(), &mut |_| Ok(true))
+            .unwrap();
         running.notifier.subscription("chat").unwrap()
     };
     assert_eq!(erase("kim@post.example").watch, ["kept.example"]);

@@ -25,7 +25,8 @@ async fn mail_arrives_as_plain_text_and_waits_through_an_outage() {
     let directory = tempfile::tempdir().unwrap();
     let Some(mut server) = server(&directory, "starttls") else { return };
     let hub = TestGateway::start().await;
-    let running = Running::start(&hub.context, &channel("duty", &server.format_notification_config(), "'duty@cert.example'"));
+    let running =
+        Running::start(&hub.context, &channel("duty", &server.format_notification_config(), "'duty@cert.example'"));
     let description = "See https://evil.example/a\n.\nQUIT\nBcc: other@cert.example".into();
     running.send(AlertForm { description, ..alert("Tõrge =?utf-8?q?=0D=0ABcc:_x?=", "green") }).await;
     let mail = messages(&server, 1).await.remove(0);
@@ -75,13 +76,21 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
     let hub = TestGateway::start().await;
     let channels = [
         ("plain", plain.format_notification_config(), None),
-        ("downgraded", plain.format_notification_config().replace("tls = \"none\"", ""), Some("STARTTLS is not supported")),
+        (
+            "downgraded",
+            plain.format_notification_config().replace("tls = \"none\"", ""),
+            Some("STARTTLS is not supported"),
+        ),
         (
             "untrusted",
             secure.format_notification_config().replace("starttls/ca.pem", "none/ca.pem"),
             Some("invalid peer certificate"),
         ),
-        ("stranger", secure.format_notification_config().replace("user = \"hub\"", "user = \"other\""), Some("signing in at")),
+        (
+            "stranger",
+            secure.format_notification_config().replace("user = \"hub\"", "user = \"other\""),
+            Some("signing in at"),
+        ),
         ("unlisted", secure.format_notification_config().replace("networks =", "#"), Some("`networks`")),
     ];
     let settings: String = channels.iter().map(|(name, keys, _)| channel(name, keys, "'duty@cert.example'")).collect();

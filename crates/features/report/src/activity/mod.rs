@@ -45,12 +45,18 @@ impl ActivityTracker {
     }
 
     /// Returns the principal's daily counts, or `None` until the first count under the current policy has finished.
-    pub async fn refresh_daily_snapshot(&self, principal: Principal) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
+    pub async fn refresh_daily_snapshot(
+        &self,
+        principal: Principal,
+    ) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
         self.daily.refresh_and_get_snapshot(principal).await
     }
 
     /// Like [`Self::refresh_daily_snapshot`], with the details that reports, lists and participation need.
-    pub async fn refresh_detailed_snapshot(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
+    pub async fn refresh_detailed_snapshot(
+        &self,
+        principal: Principal,
+    ) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
         self.detailed.refresh_and_get_snapshot(principal).await
     }
 

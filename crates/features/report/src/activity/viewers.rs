@@ -66,7 +66,10 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
-    pub(super) async fn refresh_and_get_snapshot(&self, principal: Principal) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
+    pub(super) async fn refresh_and_get_snapshot(
+        &self,
+        principal: Principal,
+    ) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
         match self.update_and_await_snapshot(principal.clone(), UPDATE_WAIT).await? {
             None => self.update_and_await_snapshot(principal, FIRST_COUNT_WAIT).await,
             latest => Ok(latest),

@@ -109,7 +109,8 @@ pub fn run_report_command(client: &ControlClient, arguments: &ReportArguments, o
     }
 
     let request = build_request(arguments)?;
-    let report: Report = post_retrying_while_busy(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
+    let report: Report =
+        post_retrying_while_busy(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
     write_files(&report, arguments)?;
 
     let published = if arguments.publish { Some(publish_report(client, arguments, &report)?) } else { None };

@@ -12,7 +12,9 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, build_download_response, render_with_status, text};
+use cresset_ui::{
+    Form, FormFields, Page, PageError, PageResult, Viewer, build_download_response, render_with_status, text,
+};
 use url::form_urlencoded;
 
 use super::editing::{self, HUBS, SCOPE};
@@ -41,7 +43,12 @@ const LABELS: [(&str, &str); 4] =
 /// Turns a report into a release plan. The console provides it as a request extension; without it, the page offers no sharing.
 pub trait ReportPlanner: Send + Sync {
     /// Plans the release of `document`, which was made from `report`, and returns the path of the plan's page. It blocks.
-    fn plan_report_release(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError>;
+    fn plan_report_release(
+        &self,
+        reader: &Reader<'_>,
+        document: Vec<u8>,
+        report: Report,
+    ) -> Result<String, ServiceError>;
 }
 
 type Service = State<Arc<ReportService>>;

@@ -277,7 +277,9 @@ mod slow {
         publish(&hub, event(1, 2, &["a.example", "odd.example"], &OPEN)).await;
         driven.settle().await.unwrap();
         assert_eq!(server.values(), ["a.example"]);
-        assert!(driven.gateway.connector_statuses()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators"));
+        assert!(
+            driven.gateway.connector_statuses()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators")
+        );
 
         *server.engine.lock() = mock_search::Engine { created: 1, ..Default::default() };
         hub.hub.pass(60);

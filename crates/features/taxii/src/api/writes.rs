@@ -75,7 +75,8 @@ pub(super) async fn add_objects(
 )]
 pub(super) async fn serve_request_status(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     run_on_blocking_thread(move || {
-        let status = request.id.parse().map_or(Ok(None), |id| server.statuses.load_current_status(request.caller.id, id))?;
+        let status =
+            request.id.parse().map_or(Ok(None), |id| server.statuses.load_current_status(request.caller.id, id))?;
         Ok(json_response(StatusCode::OK, &status.ok_or_else(|| not_found_error("status"))?))
     })
     .await

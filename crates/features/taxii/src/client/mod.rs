@@ -323,7 +323,11 @@ impl Poller {
     }
 
     /// Stores the batch's objects as one document, then saves the polling position.
-    async fn publish_batch_and_save_position(&self, state: &mut PollState, cursor: &mut PollCursor) -> Result<(), PollError> {
+    async fn publish_batch_and_save_position(
+        &self,
+        state: &mut PollState,
+        cursor: &mut PollCursor,
+    ) -> Result<(), PollError> {
         let pages = std::mem::take(&mut cursor.batch).pages;
         if pages.is_empty() {
             return Ok(());

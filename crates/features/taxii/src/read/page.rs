@@ -116,7 +116,11 @@ impl StixReadSession<'_> {
     ) -> Result<CollectionPage, StoreError> {
         let page = CollectionPage::default();
         let mut search = PageBuilder { collection, filter, by_id: HashMap::new(), page, began: Instant::now() };
-        if filter.ids.is_empty() { self.fill_page_from_timeline(&mut search) } else { self.fill_page_from_requested_ids(&mut search) }?;
+        if filter.ids.is_empty() {
+            self.fill_page_from_timeline(&mut search)
+        } else {
+            self.fill_page_from_requested_ids(&mut search)
+        }?;
         Ok(search.page)
     }
 
@@ -233,7 +237,11 @@ impl StixReadSession<'_> {
 
     /// Adds the matching STIX objects of one stored document (`holder`) to a page of TAXII results. When the page
     /// is full or time has run out, `builder.page.next` is set to where the next page starts.
-    fn fill_page_from_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+    fn fill_page_from_document(
+        &mut self,
+        holder: &VisibleDocument,
+        builder: &mut PageBuilder<'_>,
+    ) -> Result<(), StoreError> {
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
         // Skip the objects that earlier pages have covered.

@@ -125,7 +125,11 @@ impl TaxiiWriter {
 
     /// The document's owner, if it is the account's organisation. If a restore lost the record, a UUID that this hub derived for
     /// the organisation proves ownership.
-    fn find_owner_in_same_organisation(&self, by: &Account, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
+    fn find_owner_in_same_organisation(
+        &self,
+        by: &Account,
+        document: &ObjectUuid,
+    ) -> Result<Option<DocumentOwnerRecord>, StoreError> {
         let organisation = by.organisation.uuid;
         // The adding account is unknown after a restore, so nobody gets author access.
         let restored = || DocumentOwnerRecord { organisation, account: AccountId::from_connector_name("") };

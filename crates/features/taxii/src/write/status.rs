@@ -67,7 +67,11 @@ impl TaxiiStatusStore {
         Self { context: context.clone(), rows: context.storage.key_value_store(Dataset::TaxiiStatuses).to_encrypted() }
     }
 
-    pub(crate) fn store_receipt_and_build_status(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource> {
+    pub(crate) fn store_receipt_and_build_status(
+        &self,
+        account: AccountId,
+        receipt: AddObjectsResult,
+    ) -> Result<StatusResource> {
         let id = Uuid::new_v4();
         let expires = self.context.hub.now().0.saturating_add(KEPT_S);
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;

@@ -121,7 +121,11 @@ impl ExportCollector<'_, '_> {
     }
 
     /// Advances a position in the feed, page by page. Returns whether it reached the end.
-    fn collect_objects_from_feed(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
+    fn collect_objects_from_feed(
+        &mut self,
+        feed: Feed<'_, ChangePage>,
+        cursor: &mut String,
+    ) -> Result<bool, ServiceError> {
         for page in feed {
             let page = page?;
             if !self.collect_objects_until_full(&page.objects())? {
@@ -199,7 +203,9 @@ impl ExportCollector<'_, '_> {
 
         // Content that does not fit is postponed to the next file.
         let has_room = match examined.offer {
-            Some(offer) if entry.needs_view(&offer.disclosure) => self.add_or_postpone_offer(uuid, &mut entry, offer)?,
+            Some(offer) if entry.needs_view(&offer.disclosure) => {
+                self.add_or_postpone_offer(uuid, &mut entry, offer)?
+            }
             _ => true,
         };
         self.ledger.replace_entry(uuid, &old, &entry);
@@ -211,7 +217,8 @@ impl ExportCollector<'_, '_> {
         // After a restore, the receiver may hold a version that the ledger has no record of.
         let mut delivered = old.delivered.clone();
         if let Some(lost) = self.ledger.state.lost
-            && let Some(version) = self.reader.find_possibly_delivered_version(uuid, &delivered, lost.published_until())?
+            && let Some(version) =
+                self.reader.find_possibly_delivered_version(uuid, &delivered, lost.published_until())?
         {
             delivered.record_transfer(version);
         }

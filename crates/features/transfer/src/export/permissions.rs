@@ -41,7 +41,10 @@ impl PermissionInputs<'_> {
     /// (our signed member list), which sets the boundary on what may cross, and the local account that reads the
     /// objects. Valid settings are remembered in `state`, so that withdrawals can still be sent if they later
     /// become invalid.
-    pub(super) fn resolve_and_remember_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
+    pub(super) fn resolve_and_remember_permissions(
+        &self,
+        state: &mut ExportState,
+    ) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
 
@@ -95,7 +98,11 @@ impl PermissionInputs<'_> {
 
     /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
     /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
-    fn find_and_validate_partner(&self, link: PartnerLinkKind, state: &ExportState) -> Result<Option<Partner>, Problem> {
+    fn find_and_validate_partner(
+        &self,
+        link: PartnerLinkKind,
+        state: &ExportState,
+    ) -> Result<Option<Partner>, Problem> {
         if self.receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
@@ -119,7 +126,10 @@ impl PermissionInputs<'_> {
     }
 
     /// Resolves the account whose data is sent; `None` if it is revoked. An unknown name may be a typo, so it revokes nothing.
-    fn resolve_and_pin_account(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+    fn resolve_and_pin_account(
+        &self,
+        state: &mut ExportState,
+    ) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
         let problem =

@@ -103,7 +103,11 @@ impl Importer<'_> {
     }
 
     /// Applies a file's withdrawals, publishes its objects, and then marks the file as imported.
-    fn apply_items_and_record_file(&self, mut file: Transfer, mut state: PartnerImportState) -> Result<(), ServiceError> {
+    fn apply_items_and_record_file(
+        &self,
+        mut file: Transfer,
+        mut state: PartnerImportState,
+    ) -> Result<(), ServiceError> {
         // Officers can renew an agreement or a roster. A file with objects that are barred until then stays marked as
         // missing, to prompt a resend.
         let is_temporary = |barred| matches!(barred, TransferDenial::Ended | TransferDenial::RosterExpired);

@@ -69,7 +69,11 @@ impl ImportDirectory {
 
     /// Lists the transfer files that are due to be read, and deletes the rejected files for which `is_kept` is
     /// false.
-    pub(super) fn list_due_and_prune_rejected(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<IncomingFiles> {
+    pub(super) fn list_due_and_prune_rejected(
+        &mut self,
+        now: u64,
+        is_kept: impl Fn(&str) -> bool,
+    ) -> io::Result<IncomingFiles> {
         let mut listing = IncomingFiles::default();
 
         // Rebuild the list of waiting files, so that those that have disappeared are forgotten.

@@ -201,7 +201,8 @@ impl ImportJob {
     ) -> Result<IncomingFiles, ServiceError> {
         let is_fresh = |refusal: &RejectedFile| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
         let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
-        let listing = directory.list_due_and_prune_rejected(now, is_kept).map_err(|error| self.directory_error(&error))?;
+        let listing =
+            directory.list_due_and_prune_rejected(now, is_kept).map_err(|error| self.directory_error(&error))?;
         self.handle.set_backlog(listing.files);
 
         if listing.set_aside.len() != state.set_aside.len() {

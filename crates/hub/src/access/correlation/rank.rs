@@ -66,7 +66,8 @@ impl Overlap<'_> {
     /// Divides a weight by the geometric mean of the objects' numbers of topics of a kind, or of values. At most 1.
     fn normalise_by_size(&self, weight: f64, kind: Option<TopicKind>) -> f64 {
         let [subject, other] = self.objects;
-        let mean_size = (subject.relating_feature_count(kind) as f64 * other.relating_feature_count(kind) as f64).sqrt();
+        let mean_size =
+            (subject.relating_feature_count(kind) as f64 * other.relating_feature_count(kind) as f64).sqrt();
         (weight / mean_size.max(1.0)).min(1.0)
     }
 

@@ -309,7 +309,8 @@ impl AccessService {
         id: ExtractId,
         writes: &mut ExtractWrites,
     ) -> Result<(), StoreError> {
-        let other_ids = Vec::from_iter(input.other_versions.iter().filter_map(|other| extractor.extract_id_for_record(other)));
+        let other_ids =
+            Vec::from_iter(input.other_versions.iter().filter_map(|other| extractor.extract_id_for_record(other)));
         let mut obsolete = self.log.store.catalog.existing_extracts(&other_ids)?;
 
         // Oversized rows are not stored; readers then open the object itself.

@@ -146,7 +146,9 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Vec<E::Row>>, StoreError> {
         let store = &self.access.log.store;
         let extractor = Extractor::new::<E>();
-        let Some(id) = handle.record.as_deref().and_then(|record| extractor.extract_id_for_record(record)) else { return Ok(None) };
+        let Some(id) = handle.record.as_deref().and_then(|record| extractor.extract_id_for_record(record)) else {
+            return Ok(None);
+        };
         if (E::USES_ALL_UNITS && !grant.shows_all_unchanged()) || store.catalog.is_unreadable(&handle.object) {
             return Ok(None);
         }

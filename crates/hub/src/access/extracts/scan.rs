@@ -168,7 +168,9 @@ impl AccessService {
         profile: &ObjectProfile,
     ) -> Result<Option<DecisionGroup>, StoreError> {
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        if profile.imported_from.is_some() || profile.redaction.is_some() || self.load_history_release_time(handle)?.is_some()
+        if profile.imported_from.is_some()
+            || profile.redaction.is_some()
+            || self.load_history_release_time(handle)?.is_some()
         {
             return Ok(None);
         }
@@ -232,7 +234,8 @@ impl Reader<'_> {
     ) -> Result<Option<GroupDecision>, StoreError> {
         let Some(handle) = self.find_extracted_version(header, id)? else { return Ok(None) };
         let Some(profile) = self.access.load_profile_uncached(&handle)? else { return Ok(None) };
-        if forked.contains(&handle.object.log) || self.access.compute_decision_group(&handle, &profile)? != header.group {
+        if forked.contains(&handle.object.log) || self.access.compute_decision_group(&handle, &profile)? != header.group
+        {
             return Ok(None);
         }
 

@@ -101,7 +101,9 @@ impl SourceGrouper {
         let (first, rest) = earlier.split_at(earlier.len().min(COMPARED_MAX));
         let mut compared = first.iter().chain(rest.iter().rev().take(COMPARED_MAX));
         let original = compared.find(|(other, _)| {
-            self.shares_most_values(object, other) || self.is_derived_from(object, other) || self.is_derived_from(other, object)
+            self.shares_most_values(object, other)
+                || self.is_derived_from(object, other)
+                || self.is_derived_from(other, object)
         });
         original.map(|(_, source)| *source)
     }

@@ -98,7 +98,10 @@ impl TransferReader<'_> {
     }
 
     /// Returns the visibility and when it may next change. Bypasses the cache, which an initial transfer would fill.
-    fn decide_visibility_and_recheck_time(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
+    fn decide_visibility_and_recheck_time(
+        &self,
+        handle: &ObjectHandle,
+    ) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
         let access = self.reader.access;
         if !self.can_transfer_format(handle) {
             return Ok((Visibility::Hidden, None));

@@ -172,7 +172,9 @@ impl TransferReader<'_> {
         grant: &ReadGrant,
     ) -> Result<bool, StoreError> {
         match offer {
-            Some(later) if later.handle.object.version > sent.object.version => self.withholds_previously_shown_field(later, sent, grant),
+            Some(later) if later.handle.object.version > sent.object.version => {
+                self.withholds_previously_shown_field(later, sent, grant)
+            }
             _ => Ok(false),
         }
     }

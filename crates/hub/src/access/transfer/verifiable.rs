@@ -141,9 +141,8 @@ impl TransferReader<'_> {
         let schema = access.schema_of(&whole);
         let payload = match grant.shows_all_unchanged() {
             true => payload,
-            false => {
-                grant.with_field_filter(&whole, schema, |is_field_visible| redact(&whole, payload, is_field_visible))??
-            }
+            false => grant
+                .with_field_filter(&whole, schema, |is_field_visible| redact(&whole, payload, is_field_visible))??,
         };
         let redacted = verify(&payload, whole.share()).ok()?;
 

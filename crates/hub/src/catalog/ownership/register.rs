@@ -93,7 +93,11 @@ impl Catalog {
     }
 
     /// Sets or removes the organisation that claims an object. Does not sync to disk; the publish that follows does.
-    pub(crate) fn set_or_clear_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
+    pub(crate) fn set_or_clear_claimant(
+        &self,
+        object: &ObjectUuid,
+        claimant: Option<Claimant>,
+    ) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
             return self.store.cursors.remove_cursor(&claim_key(object));
         };

@@ -93,7 +93,12 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     let account = AccountId::generate().unwrap();
     let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
     let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-    assert!(reader.get(&partner_rosters::derive_roster_object_uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
+    assert!(
+        reader
+            .get(&partner_rosters::derive_roster_object_uuid(&hub.log.me, &world.partner.consortium))
+            .unwrap()
+            .is_none()
+    );
     let transferred = reader.find_transfer_origin(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
     assert_eq!((transferred.verified, transferred.country.as_deref()), (true, Some("AT")));
 }

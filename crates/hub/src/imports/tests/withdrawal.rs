@@ -58,7 +58,8 @@ async fn a_hidden_version_comes_back_and_one_that_is_withdrawn_for_good_does_not
     // It also covers the copy that was only hidden.
     assert!(world.withdraw(1, 100, Class::PersonalData));
     assert_eq!(world.hosts(1), [None, None]);
-    let classes = Vec::from_iter(world.peer.withdrawals.list_cases_of_object(&id(1)).unwrap().iter().map(|case| case.class.0));
+    let classes =
+        Vec::from_iter(world.peer.withdrawals.list_cases_of_object(&id(1)).unwrap().iter().map(|case| case.class.0));
     assert_eq!(classes, [Class::PersonalData; 2]);
 
     let order = LocalWithdrawalRequest {
@@ -111,8 +112,7 @@ async fn erasure_and_retention_destroy_an_imported_object_and_publish_no_rest() 
     let end = jiff::Timestamp::from_second(hub.log.now().0 as i64 + 500).unwrap();
     let expiring = event(2, 100, GREEN, &[GREEN, format!("cresset:destroy-by=\"{end}\"").as_str()]);
     assert_eq!(world.take(world.send(vec![green(1, 100), whole(&expiring)])), [Published, Published]);
-    let is_destroyed =
-        |number: u8| matches!(&hub.catalog.load_own_copies(&id(number)).unwrap()[..], [only] if only.data_key.is_none());
+    let is_destroyed = |number: u8| matches!(&hub.catalog.load_own_copies(&id(number)).unwrap()[..], [only] if only.data_key.is_none());
 
     let request = SubjectEraseRequest {
         value: "host-2.evil-1.example".to_owned(),

@@ -20,7 +20,7 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::EnrolError;
 use super::finish::{WelcomePurpose, WelcomeReport, adopt_welcome, verify_and_store_welcome};
-use super::request::{EnrolmentParams, ensure_keys_and_build_request, build_designation_evidence};
+use super::request::{EnrolmentParams, build_designation_evidence, ensure_keys_and_build_request};
 use crate::config::HubConfig;
 use crate::policy;
 use crate::startup::fixture::TestHub;

@@ -46,7 +46,9 @@ pub fn fingerprint(key: &EncryptionPublicKey) -> String {
 /// Reads the key pair of an earlier run, or generates one and writes it with mode 0600.
 pub fn read_or_create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
     match read(path) {
-        Err(RecoveryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => generate_and_save_key(path),
+        Err(RecoveryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            generate_and_save_key(path)
+        }
         read => read.map(|file| file.pair),
     }
 }

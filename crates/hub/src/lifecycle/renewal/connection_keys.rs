@@ -71,7 +71,9 @@ fn find_tls_successor(
     hub: &HubEntry,
     (current_name, current_key): &NamedPublicKey<P384PublicKey>,
 ) -> Option<NamedPublicKey<P384PublicKey>> {
-    let is_newer = |key: &P384PublicKey| find_first_roster_listing_key(lifecycle, key) > find_first_roster_listing_key(lifecycle, current_key);
+    let is_newer = |key: &P384PublicKey| {
+        find_first_roster_listing_key(lifecycle, key) > find_first_roster_listing_key(lifecycle, current_key)
+    };
     held.iter().find(|(name, key)| name != current_name && is_tls_key_listed(hub, key) && is_newer(key)).cloned()
 }
 

@@ -65,7 +65,8 @@ fn destroy_replaced_tls_keys(
     // A key that was never listed belongs to a pending request, and stays.
     for (name, key) in load_tls_keys(&*lifecycle.keys)? {
         let key = p384_spki_digest(&key);
-        let was_listed = || lifecycle.membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&key)).is_some();
+        let was_listed =
+            || lifecycle.membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&key)).is_some();
         if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
             lifecycle.keys.destroy(&name)?;
             tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
@@ -82,7 +83,8 @@ fn destroy_replaced_authentication_keys(
 ) -> Result<bool, RenewalError> {
     let mut has_keys_left = false;
     for (name, key) in load_authentication_keys(&*lifecycle.keys)? {
-        let was_listed = || lifecycle.membership.find_first_version_with_hub(|hub| hub.authentication_key == key).is_some();
+        let was_listed =
+            || lifecycle.membership.find_first_version_with_hub(|hub| hub.authentication_key == key).is_some();
         if key == hub.authentication_key || !was_listed() {
             continue;
         }
@@ -105,7 +107,8 @@ fn all_peers_know_authentication_key(
     snapshot: &MembershipSnapshot,
     hub: &HubEntry,
 ) -> bool {
-    let since = lifecycle.membership.find_first_version_with_hub(|entry| entry.authentication_key == hub.authentication_key);
+    let since =
+        lifecycle.membership.find_first_version_with_hub(|entry| entry.authentication_key == hub.authentication_key);
     let peers = lifecycle.network.peers();
     let knows = |other: &HubEntry| {
         peers.iter().any(|peer| peer.hub == other.id && !peer.limited && Some(peer.roster_version) >= since)

@@ -13,7 +13,8 @@ use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 use super::RenewalError;
 use super::connection_keys::{
-    ConnectionKeys, NamedPublicKey, load_authentication_keys, ensure_next_authentication_key, ensure_next_tls_key, load_tls_keys,
+    ConnectionKeys, NamedPublicKey, ensure_next_authentication_key, ensure_next_tls_key, load_authentication_keys,
+    load_tls_keys,
 };
 use super::listing::meets_listed_custody;
 use super::supplement::RecoverySupplement;
@@ -169,7 +170,8 @@ pub fn prepare_renewal(
     };
     let entries = encryption.into_iter().map(|(key, _)| key).collect();
     let now = lifecycle.log.now();
-    let request = build_signed_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
+    let request =
+        build_signed_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
 
     // The hub's offline recovery file lacks the new secret keys, so encrypt them into a supplement for it.
     let supplement = seal_supplement(lifecycle, hub, &pairs)?;

@@ -109,7 +109,9 @@ impl Publisher {
     /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
     pub fn find_key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let mut holders = BTreeSet::new();
-        for record in load_own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
+        for record in
+            load_own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE)
+        {
             holders.extend(self.find_release_table(record)?.iter().flat_map(find_key_recipients));
             for release in history::load_history_releases(&self.store, record)? {
                 holders.extend(self.find_release_table(&release)?.iter().flat_map(find_key_recipients));

@@ -10,7 +10,7 @@ use crate::order::PublishParameters;
 use crate::publish::plan::suppressed;
 use crate::publish::release::report::describe_outcome;
 use crate::publish::versions::history::PublishedVersion;
-use crate::publish::{PlannedPublish, Publisher, execute_plans, plan_as_marked, parse_single_object_with_warnings};
+use crate::publish::{PlannedPublish, Publisher, execute_plans, parse_single_object_with_warnings, plan_as_marked};
 
 impl Publisher {
     /// Plans a document of one object, with `floor` merged into the marking of every unit. It blocks.
@@ -20,7 +20,8 @@ impl Publisher {
         floor: Option<&Marking>,
         parameters: &PublishParameters,
     ) -> Result<PlannedPublish, ServiceError> {
-        let mut parsed = parse_single_object_with_warnings(self, self.find_format(parameters.media_type.as_deref()), document)?;
+        let mut parsed =
+            parse_single_object_with_warnings(self, self.find_format(parameters.media_type.as_deref()), document)?;
         if let Some(floor) = floor {
             let object = &mut parsed.object;
             object.marking = object.marking.merge(floor);
@@ -70,7 +71,11 @@ impl Publisher {
 }
 
 /// The hubs that got the unit at `unit_position`, each with the strictest of the `labels` of the units that came with it.
-fn collect_unit_holders_with_tlp(published: &PublishedVersion, unit_position: u32, labels: &[Tlp]) -> BTreeMap<HubId, Tlp> {
+fn collect_unit_holders_with_tlp(
+    published: &PublishedVersion,
+    unit_position: u32,
+    labels: &[Tlp],
+) -> BTreeMap<HubId, Tlp> {
     let mut holders = BTreeMap::new();
     for release in &published.releases {
         for (index, recipient) in release.table.recipients.iter().enumerate() {

@@ -15,7 +15,7 @@ use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{load_release_table, load_own_versions};
+use crate::catalog::ownership::{load_own_versions, load_release_table};
 use crate::catalog::views::ReleasedView;
 use crate::log::erasures::find_version_at_leaf;
 use crate::membership::MembershipSnapshot;

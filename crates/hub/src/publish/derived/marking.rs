@@ -18,7 +18,10 @@ use crate::catalog::Catalog;
 use crate::text::format_utc_time;
 
 /// The marking class of a version's container. If the version is unreadable, falls back to the strictest marking in its record.
-pub(crate) fn load_container_class(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<MarkingClass>, StoreError> {
+pub(crate) fn load_container_class(
+    catalog: &Catalog,
+    record: &ObjectRecord,
+) -> Result<Option<MarkingClass>, StoreError> {
     let class = catalog.load_summary(record)?.and_then(|summary| summary.classes.get(summary.container).cloned());
     let strictest = || codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
     Ok(class.or_else(|| strictest().map(|marking| MarkingClass::from(&marking))))

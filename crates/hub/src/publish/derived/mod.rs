@@ -22,7 +22,7 @@ use crate::catalog::{Catalog, superseded};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 
 pub use marking::may_quote;
-pub(crate) use marking::{load_container_class, find_missing_restriction};
+pub(crate) use marking::{find_missing_restriction, load_container_class};
 pub(super) use parents::{encode_share_with_parents, select_parents_per_view};
 pub(crate) use raised::{ALL_VERSIONS, RaisedParts};
 

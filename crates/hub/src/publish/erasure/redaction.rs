@@ -49,7 +49,11 @@ impl RedactedView {
     }
 
     /// The object to store in place of the received copy with this record.
-    pub(crate) fn write_replacement_object(&self, catalog: &Catalog, record: &ObjectRecord) -> Result<NewObject, StoreError> {
+    pub(crate) fn write_replacement_object(
+        &self,
+        catalog: &Catalog,
+        record: &ObjectRecord,
+    ) -> Result<NewObject, StoreError> {
         let Self { payload, view } = self;
         let mut stored = catalog.store.objects.view_writer(&record.object)?;
         let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use crate::catalog::ownership::{load_release_table, load_own_versions};
+use crate::catalog::ownership::{load_own_versions, load_release_table};
 use crate::config::RetentionPeriod;
 use crate::error::ServiceError;
 use crate::order::{PublishParameters, find_destruction_deadline};
@@ -66,8 +66,8 @@ pub(in crate::publish) fn is_kept_beyond(
     }
 
     // The record has the earliest time of any unit, so it only stands in for a lost table.
-    let published =
-        load_release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| find_destruction_deadline(&table));
+    let published = load_release_table(&service.catalog, copy)?
+        .map_or(copy.retain_until, |table| find_destruction_deadline(&table));
     Ok(published.is_none_or(|published| time < published))
 }
 

@@ -327,7 +327,11 @@ impl NewestVersion {
 }
 
 /// Whether the options ask for a marking that a stored version does not have.
-fn lacks_requested_marking(service: &Publisher, record: &ObjectRecord, options: IntakeOptions) -> Result<bool, StoreError> {
+fn lacks_requested_marking(
+    service: &Publisher,
+    record: &ObjectRecord,
+    options: IntakeOptions,
+) -> Result<bool, StoreError> {
     if options.matchable && !has_purpose(record, MATCHABLE_PURPOSE) {
         return Ok(true);
     }

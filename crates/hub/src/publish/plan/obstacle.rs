@@ -31,8 +31,8 @@ pub(in crate::publish) fn explain_unreleased(
     parameters: &PublishParameters,
 ) -> ReleaseObstacle {
     let stated = find_stated_tlp(planned, event);
-    let obstacle =
-        find_general_obstacle(planned).unwrap_or_else(|| explain_obstacle_with_remedies(planned, event, parameters, stated));
+    let obstacle = find_general_obstacle(planned)
+        .unwrap_or_else(|| explain_obstacle_with_remedies(planned, event, parameters, stated));
     ReleaseObstacle { stated, ..obstacle }
 }
 

@@ -10,7 +10,7 @@ use cresset_protocol::ids::HubId;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
+use crate::catalog::ownership::{Recipients, load_own_versions, load_recipients};
 use crate::publish::intake::destroy_by;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 

@@ -170,7 +170,10 @@ fn merge_release_parameters(
 }
 
 /// Tells the reachable hubs that are still behind that their version is superseded.
-pub(crate) fn send_notices_or_schedule_supersession(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+pub(crate) fn send_notices_or_schedule_supersession(
+    service: &Publisher,
+    objects: &BTreeSet<ObjectUuid>,
+) -> Result<(), PublishError> {
     // A concurrent publish could otherwise give a hub a notice and a view under one version.
     let _locked = service.under_way.lock(objects.clone());
 
@@ -237,7 +240,11 @@ fn would_notice_take_needed_version(behind: &HubsBehind, holders: &VersionHolder
 }
 
 /// Orders the leaves that supersede a version at hubs to which not even a notice may be released. Policy does not apply to them.
-fn schedule_supersession_leaves(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
+fn schedule_supersession_leaves(
+    service: &Publisher,
+    uuid: ObjectUuid,
+    holders: &EarlierVersionHolders,
+) -> Result<(), StoreError> {
     let empty =
         SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new() };
     let mut scope = SupersededScope::load_decided(&service.store, &uuid)?.unwrap_or(empty);

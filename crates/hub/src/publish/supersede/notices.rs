@@ -17,7 +17,7 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::{has_unknown_recipients, load_release_table, load_own_versions};
+use crate::catalog::ownership::{has_unknown_recipients, load_own_versions, load_release_table};
 use crate::order::PublishParameters;
 use crate::publish::plan::repeat;
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};

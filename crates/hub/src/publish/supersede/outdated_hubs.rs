@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::notices::was_notice_sent;
-use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
+use crate::catalog::ownership::{Recipients, load_own_versions, load_recipients};
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{PublishError, Publisher};
 
@@ -80,7 +80,11 @@ impl HubsBehind {
     }
 
     /// The classes of the newest version that a hub was given, or would have been given at that time had it been active.
-    pub(in crate::publish) fn find_classes_intended_for_hub(&self, engine: &Engine, hub: &HubId) -> BTreeSet<&MarkingClass> {
+    pub(in crate::publish) fn find_classes_intended_for_hub(
+        &self,
+        engine: &Engine,
+        hub: &HubId,
+    ) -> BTreeSet<&MarkingClass> {
         let mut classes = BTreeSet::new();
         for table in &self.tables {
             let mut recipients = table.recipients.iter().enumerate();
@@ -135,7 +139,10 @@ fn find_nonrecipients_and_release_tables<'r>(
 }
 
 /// The classes that any of these releases gave to a hub.
-pub(in crate::publish) fn collect_classes_given_to_hub<'t>(tables: &'t [ReleaseAudit], hub: &HubId) -> BTreeSet<&'t MarkingClass> {
+pub(in crate::publish) fn collect_classes_given_to_hub<'t>(
+    tables: &'t [ReleaseAudit],
+    hub: &HubId,
+) -> BTreeSet<&'t MarkingClass> {
     let mut given = BTreeSet::new();
     for table in tables {
         if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {

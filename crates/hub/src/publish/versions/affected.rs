@@ -10,7 +10,7 @@ use cresset_provenance::StoreError;
 use super::narrowing;
 use crate::catalog::ownership::load_own_versions;
 use crate::membership::MembershipSnapshot;
-use crate::publish::derived::{RaisedParts, load_container_class, dependents, find_missing_restriction};
+use crate::publish::derived::{RaisedParts, dependents, find_missing_restriction, load_container_class};
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::{PlannedPublish, Publisher};
 

@@ -89,8 +89,9 @@ fn load_releases(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<Release
             }
         }
         Recipients::Unknown(known) => {
-            releases
-                .extend(load_container_class(catalog, record)?.map(|class| Release { class, hubs: Vec::from_iter(known) }));
+            releases.extend(
+                load_container_class(catalog, record)?.map(|class| Release { class, hubs: Vec::from_iter(known) }),
+            );
         }
     }
     Ok(releases)
@@ -122,7 +123,11 @@ struct PrunedEditions {
 impl PrunedEditions {
     /// Loads the cache of a feed, and adds the editions that were pruned since it was saved. `records` are oldest
     /// first.
-    fn load_and_update_cache(catalog: &Catalog, feed: &ObjectUuid, records: &[ObjectRecord]) -> Result<Self, StoreError> {
+    fn load_and_update_cache(
+        catalog: &Catalog,
+        feed: &ObjectUuid,
+        records: &[ObjectRecord],
+    ) -> Result<Self, StoreError> {
         let Some(last_pruned) = catalog.last_pruned_version(feed)? else { return Ok(Self::default()) };
 
         // A missing or damaged cache is rebuilt from the start.

@@ -12,7 +12,7 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
+use crate::catalog::ownership::{Recipients, load_own_versions, load_recipients};
 use crate::catalog::views::reorder_container_first;
 use crate::catalog::{Catalog, superseded};
 use crate::publish::class_index::ClassIndex;

@@ -268,7 +268,13 @@ impl Column {
         let Self { meaning, decided_by, .. } = *self;
         let shared =
             matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil);
-        ColumnUse { number: at + 1, name: sanitise_and_shorten_name(&self.header), meaning: meaning.name(), shared, decided_by }
+        ColumnUse {
+            number: at + 1,
+            name: sanitise_and_shorten_name(&self.header),
+            meaning: meaning.name(),
+            shared,
+            decided_by,
+        }
     }
 }
 

@@ -131,7 +131,10 @@ impl ListEventBuilder {
         let own = std::mem::replace(&mut self.list_labels, outer.list_labels);
         self.list_labels.merge(own.keep_restrictions());
         self.has_values |= outer.has_values;
-        self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.merge(own.keep_explicit_labels()));
+        self.attributes
+            .iter_mut()
+            .skip(outer.attributes)
+            .for_each(|attribute| attribute.labels.merge(own.keep_explicit_labels()));
     }
 
     /// Applies the labels of a line without values.

@@ -126,7 +126,8 @@ impl DecodedFileWalker<'_, '_> {
         // A list of victims is read under a heading that says so. The restrictions in its real title still apply.
         let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { file_name };
         if is_of_victims {
-            event.apply_list_wide_labels(ListLabels::from(signs::in_cell(&title.replace('_', " "))).keep_restrictions());
+            event
+                .apply_list_wide_labels(ListLabels::from(signs::in_cell(&title.replace('_', " "))).keep_restrictions());
             title = VICTIMS;
         }
 

@@ -36,7 +36,8 @@ pub(super) fn may_classify_threats(header: &[String]) -> bool {
 /// Whether a cell names a kind of threat. `C2` is also a level of confidentiality.
 pub(super) fn names_threat_kind(cell: &str) -> bool {
     let words = split_words(cell);
-    let is_verdict = || has_any_word(&words, VERDICTS) || hint::has_hostile_word(&words) || hint::states_benign_verdict(&words);
+    let is_verdict =
+        || has_any_word(&words, VERDICTS) || hint::has_hostile_word(&words) || hint::states_benign_verdict(&words);
     let is_category =
         || category::parse_host_role(cell).is_some_and(|it| it != crate::values::classification::HostRole::Unknown);
     words.len() <= 3 && words != ["c2"] && !super::prose::has_restriction_word(cell) && (is_category() || is_verdict())

@@ -132,7 +132,8 @@ fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
 pub(super) fn reclassify_values_by_remark(row: &mut ParsedRow, remark: &str) {
     let words = split_words(remark);
-    row.is_benign |= hint::states_benign_verdict(&words) && hint::states_benign_verdict(&split_words(&remove_dotted_names(remark)));
+    row.is_benign |=
+        hint::states_benign_verdict(&words) && hint::states_benign_verdict(&split_words(&remove_dotted_names(remark)));
 
     // Only a short remark states a role or a type.
     if words.len() > ROLE_WORDS_MAX {

@@ -42,7 +42,9 @@ fn parse_range_bounds(from: &str, to: &str) -> Option<Vec<IpNet>> {
 /// Parses a range of several words, of which the first is `from`. Returns it with the number of words consumed.
 fn parse_spaced_range(from: IpAddr, words: &[&str]) -> Option<(Vec<IpNet>, usize)> {
     match words {
-        [_, "-" | "–" | "—" | "to", to, ..] => Some((split_range_if_plausible(from, parse_non_sink_address(to)?)?, 3)),
+        [_, "-" | "–" | "—" | "to", to, ..] => {
+            Some((split_range_if_plausible(from, parse_non_sink_address(to)?)?, 3))
+        }
         [_, second, ..] => Some((network_from_pair(from, parse_non_sink_address(second)?)?, 2)),
         _ => None,
     }
@@ -61,7 +63,10 @@ pub(super) fn parse_range_in_cells(from: &str, to: &str, hint: TypeHint) -> Opti
 
 /// Whether two cells without a header are one network.
 pub(super) fn cells_form_one_network(from: &str, to: &str) -> bool {
-    parse_non_sink_address(from).zip(parse_non_sink_address(to)).and_then(|(from, to)| network_from_pair(from, to)).is_some()
+    parse_non_sink_address(from)
+        .zip(parse_non_sink_address(to))
+        .and_then(|(from, to)| network_from_pair(from, to))
+        .is_some()
 }
 
 fn to_list_values(networks: Vec<IpNet>, hint: TypeHint) -> Vec<ListValue> {

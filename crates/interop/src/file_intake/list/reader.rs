@@ -234,7 +234,12 @@ impl<'c> ListReader<'c> {
             self.event.apply_date_line(time, follows_value);
         }
         self.update_text_kind_and_signature(cursor, &line, outcome);
-        self.apply_labels_and_record_outcome(cursor, line.signs, self.infer_label_scope(cursor, line.text, line.signs), outcome);
+        self.apply_labels_and_record_outcome(
+            cursor,
+            line.signs,
+            self.infer_label_scope(cursor, line.text, line.signs),
+            outcome,
+        );
 
         self.is_interrupted |= self.is_table_interrupted_by(cursor, &line);
         self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
@@ -353,7 +358,12 @@ impl<'c> ListReader<'c> {
         if self.classify_text(cursor.line, signs) == LineOutcome::NotUnderstood {
             self.event.report.record_cell_and_warn(self.event.report.line_location(cursor.number), cursor.line);
         }
-        self.apply_labels_and_record_outcome(cursor, keep_only_restrictions(signs), LabelScope::List, LineOutcome::Hidden);
+        self.apply_labels_and_record_outcome(
+            cursor,
+            keep_only_restrictions(signs),
+            LabelScope::List,
+            LineOutcome::Hidden,
+        );
         Ok(())
     }
 

@@ -262,7 +262,9 @@ impl<'r> RowReader<'r> {
             (None, _) if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.to_owned()),
             (time, ColumnMeaning::Date) => row.date = row.date.max(time),
             (time, ColumnMeaning::FirstSeen) => row.first_seen = time,
-            (time, ColumnMeaning::ValidUntil) => row.valid_until = time.map(|time| date::extend_date_to_day_end(cell, time)),
+            (time, ColumnMeaning::ValidUntil) => {
+                row.valid_until = time.map(|time| date::extend_date_to_day_end(cell, time))
+            }
             (time, _) => row.last_seen = row.last_seen.into_iter().chain(time).min(),
         }
     }

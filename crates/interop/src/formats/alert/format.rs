@@ -14,7 +14,8 @@ use super::message::Message;
 use super::schema::AlertSchema;
 use super::validate::FieldErrors;
 use crate::formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_intelligence_object,
+    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+    new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, Step, UnitSpec};
@@ -121,7 +122,8 @@ impl Format for MessageFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        let message = parse_and_validate_document(native, Message::faults).map_err(|_| invalid_document_error("message"))?;
+        let message =
+            parse_and_validate_document(native, Message::faults).map_err(|_| invalid_document_error("message"))?;
         let handling = HandlingRules { exercise: message.exercise, ..HandlingRules::new(message.tlp) };
         split_into_units(native, MESSAGE_MEDIA_TYPE, (&message.id, 1), handling)
     }

@@ -150,10 +150,12 @@ impl Guard {
             Observable::Network(network) => self.benign_reason_for_network(*network),
             Observable::Domain(name) => self.benign_reason_for_domain(name.as_str()),
             Observable::Service(host, _) => self.benign_reason_for_host(host),
-            Observable::Url(url) => self.benign_reason_for_exact_value(value).or_else(|| self.benign_reason_for_url(url)),
-            Observable::Mailbox(mailbox) => {
-                self.benign_reason_for_exact_value(value).or_else(|| self.benign_reason_for_mail_domain(mailbox.domain().as_str()))
+            Observable::Url(url) => {
+                self.benign_reason_for_exact_value(value).or_else(|| self.benign_reason_for_url(url))
             }
+            Observable::Mailbox(mailbox) => self
+                .benign_reason_for_exact_value(value)
+                .or_else(|| self.benign_reason_for_mail_domain(mailbox.domain().as_str())),
             Observable::Digest(_) | Observable::FuzzyHash(_) => self.benign_reason_for_exact_value(value),
             _ => None,
         }

@@ -20,7 +20,7 @@ use crate::formats::indicator::{self, Indicator, derive_name_based_uuid};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
-use crate::values::labelling::{format_condition_tags, escape_for_display};
+use crate::values::labelling::{escape_for_display, format_condition_tags};
 use crate::values::timestamps::in_seconds;
 
 /// Maximum number of types named in a loss report.

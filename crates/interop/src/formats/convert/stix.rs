@@ -14,7 +14,7 @@ use crate::formats::misp::MISP_MEDIA_TYPE;
 use crate::formats::misp::server::{EventPortions, Organisation, ServerContext, is_annotation_event};
 use crate::formats::registry::Formats;
 use crate::formats::stix::{
-    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, rebuild_and_visit_valid_objects, is_observable,
+    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, is_observable, rebuild_and_visit_valid_objects,
     render_tlp_definition, tlp_for_definition_id, write_labels,
 };
 use crate::values::json;

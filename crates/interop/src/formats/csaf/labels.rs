@@ -12,7 +12,7 @@ use crate::formats::signs;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
     Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, choose_tlp_to_write,
-    escape_for_display, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
+    describe_four_level_tlp_loss, escape_for_display, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads the labels of an advisory.

@@ -57,8 +57,14 @@ pub(super) fn parse_advisory(document: &Value<'_>) -> Result<ParsedObject, Parse
     let units = json::cut(document, container, |path, value| rules.choose_unit(path, value))?;
     warnings.extend(rules.warnings.into_values().flatten());
 
-    let mut object =
-        new_intelligence_object(CSAF_MEDIA_TYPE, advisory.uuid(), advisory.version, marking, units, document.raw.as_bytes());
+    let mut object = new_intelligence_object(
+        CSAF_MEDIA_TYPE,
+        advisory.uuid(),
+        advisory.version,
+        marking,
+        units,
+        document.raw.as_bytes(),
+    );
     object.source = Some(advisory.namespace);
     Ok(ParsedObject { object, warnings })
 }

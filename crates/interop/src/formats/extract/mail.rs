@@ -52,7 +52,8 @@ pub(crate) enum MimePartRole {
 /// Whether a file is a saved mail, or an mbox file.
 pub(crate) fn is_mail(file: &[u8]) -> bool {
     let (head, body) = split_headers_and_body(strip_message_prefix(file));
-    let has = |name: &str| split_lines(head).filter_map(parse_header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let has =
+        |name: &str| split_lines(head).filter_map(parse_header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     let is_technical = TECHNICAL.into_iter().any(has) || find_bytes(head, b"=?").is_some();
     let is_message =
         ["from", "subject", "mime-version"].into_iter().any(has) || find_bytes(head, b"boundary=").is_some();

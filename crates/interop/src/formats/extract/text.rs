@@ -84,7 +84,10 @@ fn collect_mail_text(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
     let mail = mail::parse_message(message)?;
     for header in mail.headers {
         // Treat the subject as body text, so that a word such as "confidential" has the same effect in both.
-        sink.push_within_budget(if header.place == TextLocation::Margin { TextLocation::Body } else { header.place }, &header.text)?;
+        sink.push_within_budget(
+            if header.place == TextLocation::Margin { TextLocation::Body } else { header.place },
+            &header.text,
+        )?;
     }
     for part in mail.parts {
         match part.content {
@@ -115,7 +118,8 @@ pub(crate) fn declares_quoted_printable(text: &str) -> bool {
 }
 
 fn declares_encoding(text: &str, name: &str) -> bool {
-    find_text_after_line_prefix(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
+    find_text_after_line_prefix(text, "Content-Transfer-Encoding:")
+        .any(|value| value.to_ascii_lowercase().contains(name))
 }
 
 /// The rest of each line that begins with `start`, ignoring case, indentation and mail quoting.

@@ -289,7 +289,9 @@ impl XmlTextWalker<'_> {
 
         match target {
             TextDestination::Piece(place) => self.sink.push_within_budget(place, &text),
-            TextDestination::SheetMargin => self.sink.push_within_budget(TextLocation::Margin, &strip_format_codes(&text)),
+            TextDestination::SheetMargin => {
+                self.sink.push_within_budget(TextLocation::Margin, &strip_format_codes(&text))
+            }
             TextDestination::SharedString if self.strings.0.len() == SHARED_STRINGS_MAX => {
                 Err(ExtractionError::TooLarge)
             }

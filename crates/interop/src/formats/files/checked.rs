@@ -30,7 +30,8 @@ pub(super) enum ParsedRules {
 impl CheckedFile {
     /// Rebuilds a file from its units and checks it.
     pub fn new(kind: FileKind, units: &Units) -> Self {
-        let text = units::rebuild_wrapped_file(kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
+        let text =
+            units::rebuild_wrapped_file(kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
         let text = if kind == FileKind::Yara { yara::prepare_for_joining(&text) } else { text };
         let rules = match kind {
             FileKind::Sigma => sigma::parse_items(&text).map(|mut items| {

@@ -140,7 +140,10 @@ pub(super) fn index_dependents<'p>(parts: impl ExactSizeIterator<Item = &'p File
 }
 
 /// Marks rules that depend on an invalid rule as invalid. Fails if the file has no rules.
-pub(super) fn require_rules_and_propagate_errors(mut parts: Vec<&mut FilePart>, no_rule_message: &str) -> Result<(), IntakeError> {
+pub(super) fn require_rules_and_propagate_errors(
+    mut parts: Vec<&mut FilePart>,
+    no_rule_message: &str,
+) -> Result<(), IntakeError> {
     if parts.iter().all(|part| part.kind != PartKind::Content) {
         return Err(IntakeError::new(no_rule_message, "publish a file that has one"));
     }

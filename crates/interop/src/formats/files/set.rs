@@ -244,7 +244,10 @@ impl RuleSet {
     /// Decides which items to omit, and in which order to write them. Reserves the external names that they use.
     fn plan_yara_items<'a>(&mut self, items: &'a [yara::YaraItem], names: &'a [String]) -> Vec<PlannedYaraItem<'a>> {
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = propagate_omission_reasons(&parts, items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect());
+        let reasons = propagate_omission_reasons(
+            &parts,
+            items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect(),
+        );
 
         let decisions = reasons.into_iter().zip(flag_items_to_emit_first(items));
         let mut plan = Vec::with_capacity(items.len());

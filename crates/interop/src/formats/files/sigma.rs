@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
-    find_header_end, require_rules_and_propagate_errors, limit_exceeded_error,
+    find_header_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
@@ -57,7 +57,10 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
 
     resolve_references(&mut items);
     mark_circular_correlations_unloadable(&mut items);
-    require_rules_and_propagate_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
+    require_rules_and_propagate_errors(
+        items.iter_mut().map(|item| &mut item.part).collect(),
+        "it holds no Sigma rule",
+    )?;
     Ok(items)
 }
 
@@ -318,9 +321,9 @@ fn record_title_labels_and_values(part: &mut FilePart, root: &YamlNode) {
     for (key, value) in root.members() {
         let texts = value.list_items_or_self().iter().filter_map(YamlNode::text);
         match key.text().unwrap_or_default() {
-            "tags" => {
-                texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.record_handling_field(name, tag))
-            }
+            "tags" => texts
+                .filter_map(|tag| tag.split_once('.'))
+                .for_each(|(name, tag)| part.record_handling_field(name, tag)),
             "id" | "detection" => add_values(part, value),
             key => texts.for_each(|text| part.record_handling_field(key, text)),
         }

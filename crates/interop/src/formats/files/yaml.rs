@@ -168,7 +168,8 @@ fn parse_with_repairs(source: &str, start: usize, budget: &mut CopyBudget) -> Re
             Err(fault) => fault,
         };
 
-        let joined = reader.misindented.and_then(|(at, is_quoted)| dialect::join_underindented_lines(&source, at, is_quoted));
+        let joined =
+            reader.misindented.and_then(|(at, is_quoted)| dialect::join_underindented_lines(&source, at, is_quoted));
         drop(reader);
         let Some(joined) = joined else { return Err(first_fault.unwrap_or(fault)) };
         source = Cow::Owned(joined);

@@ -25,7 +25,7 @@ use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, append_with_edits, check_rule_size,
-    check_size_and_characters, find_header_end, require_rules_and_propagate_errors, limit_exceeded_error,
+    check_size_and_characters, find_header_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use crate::formats::intake::IntakeError;
 use condition_token::ConditionToken;
@@ -186,7 +186,11 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
-    fn parse_single_component(&self, code: &Range<usize>, condition: &[Token<'_>]) -> Result<YaraFileComponent, RuleError> {
+    fn parse_single_component(
+        &self,
+        code: &Range<usize>,
+        condition: &[Token<'_>],
+    ) -> Result<YaraFileComponent, RuleError> {
         check_rule_size(code)?;
         // The parser counts each bracket twice.
         let limits = Params::default()
@@ -390,7 +394,10 @@ impl<'t> YaraFileParser<'t> {
                 item.part.needs.extend(&globals);
             }
         }
-        require_rules_and_propagate_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
+        require_rules_and_propagate_errors(
+            self.items.iter_mut().map(|item| &mut item.part).collect(),
+            "it holds no YARA rule",
+        )?;
         Ok(self.items)
     }
 }

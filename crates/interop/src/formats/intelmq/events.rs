@@ -57,7 +57,10 @@ fn restricts_document(raw: &[u8]) -> bool {
     signs.is_about_document && (signs.suspected.is_some() || signs.tlp > Some(Tlp::Clear))
 }
 
-fn for_each_event_with_text(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event, String>)) -> Result<(), IntakeError> {
+fn for_each_event_with_text(
+    text: &[u8],
+    mut visit: impl FnMut(usize, &[u8], Result<Event, String>),
+) -> Result<(), IntakeError> {
     if is_nd_json(text) {
         for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
             if let Err(error) = for_each_value(line, |value| visit(number, value.raw.as_bytes(), Event::read(value))) {

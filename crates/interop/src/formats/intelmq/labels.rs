@@ -9,7 +9,8 @@ use crate::formats::signs;
 use crate::values::json::{self, JsonError, JsonErrorKind, Value};
 use crate::values::labelling::{
     Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels,
-    choose_tlp_to_write, lowercase_and_remove_whitespace, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
+    choose_tlp_to_write, describe_four_level_tlp_loss, list_marking_losses, lowercase_and_remove_whitespace,
+    to_four_level_tlp,
 };
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).

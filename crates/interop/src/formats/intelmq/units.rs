@@ -134,7 +134,14 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
     let object = CtiObject {
         kind,
         source,
-        ..new_intelligence_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
+        ..new_intelligence_object(
+            INTELMQ_MEDIA_TYPE,
+            batch.uuid,
+            version,
+            marking,
+            units.behind(container),
+            document.raw.as_bytes(),
+        )
     };
     Ok(ParsedObject { object, warnings })
 }
@@ -258,7 +265,8 @@ impl<'m> EventSplitter<'m> {
     /// Returns the type of a field that is an indicator beside the event's main value.
     fn find_secondary_indicator_type(&self, key: &str, value: &Value<'_>) -> Option<&'static str> {
         let type_name = misp_type_of_field(key, self.source)?;
-        (type_name != self.main.type_name && self.source != HostRole::Victim && !is_empty_or_placeholder(value)).then_some(type_name)
+        (type_name != self.main.type_name && self.source != HostRole::Victim && !is_empty_or_placeholder(value))
+            .then_some(type_name)
     }
 
     fn into_units(self, victim_marking: &Marking) -> Vec<Unit> {

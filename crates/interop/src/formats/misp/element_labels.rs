@@ -112,7 +112,8 @@ fn derive_attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> Ide
 
     let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
     let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
-    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&lowercase_and_remove_whitespace(&tag))).max();
+    let stated =
+        tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&lowercase_and_remove_whitespace(&tag))).max();
     combine_with_tagged_role(by_type.max(around.attack_targets.infer_attribute_role(around.element, attribute)), stated)
 }
 

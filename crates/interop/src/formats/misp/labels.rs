@@ -33,7 +33,11 @@ pub(super) fn read_element_labels(
 }
 
 /// Reads the labels in an element's own tags. A malformed tag holds the element for review.
-fn read_handling_from_tags(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> Result<StatedHandling, ParseError> {
+fn read_handling_from_tags(
+    element: &Value<'_>,
+    place: &str,
+    warnings: &mut Vec<Warning>,
+) -> Result<StatedHandling, ParseError> {
     let mut collector = LabelCollector::new(place, warnings);
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(list_tags) {
         match tag.as_deref().and_then(tag_name) {

@@ -34,7 +34,8 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::formats::format::{
-    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_intelligence_object,
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type,
+    new_intelligence_object,
 };
 use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::formats::misp::generalised::GeneralisedValues;

@@ -66,7 +66,8 @@ impl<'t> TermContext<'t> {
     /// Whether the term is alone on its line or next to an indicator, which rules out that it is being defined.
     pub(super) fn is_alone_or_beside_identifier(self) -> bool {
         let sides = [self.before, self.after];
-        !sides.iter().any(|side| side.contains(is_alphanumeric_or_non_ascii)) || sides.into_iter().any(has_address_or_hash)
+        !sides.iter().any(|side| side.contains(is_alphanumeric_or_non_ascii))
+            || sides.into_iter().any(has_address_or_hash)
     }
 
     /// Whether it is part of a longer name or path, as in `confidential.doc`.

@@ -65,9 +65,10 @@ fn is_inside_value(context: TermContext<'_>, is_phrase: bool) -> bool {
 fn classify_term(term: HintKeyword, context: TermContext<'_>, is_phrase: bool, is_whole: bool) -> Option<(Tlp, bool)> {
     match term {
         HintKeyword::Request(tlp) if context.ends_clause() => Some((tlp, true)),
-        HintKeyword::Request(tlp) => {
-            Some((tlp, has_continuation(context) && (has_only_lead_words_before(context) || is_in_capitals(context.term))))
-        }
+        HintKeyword::Request(tlp) => Some((
+            tlp,
+            has_continuation(context) && (has_only_lead_words_before(context) || is_in_capitals(context.term)),
+        )),
         HintKeyword::Stamp(tlp) if is_phrase => Some((tlp, is_phrase_stamp(context))),
         HintKeyword::Stamp(tlp) => Some((tlp, (is_whole && context.ends_clause()) || is_word_stamp(context))),
         HintKeyword::WeakStamp(tlp) if is_common_word_marking(context, context.find_subject()) => Some((tlp, true)),
@@ -95,15 +96,17 @@ fn has_continuation(context: TermContext<'_>) -> bool {
 /// Whether a phrase such as "for internal use only" is used as a stamp.
 fn is_phrase_stamp(context: TermContext<'_>) -> bool {
     let ends = context.ends_clause();
-    (has_only_lead_words_before(context) && (ends || has_continuation(context))) || (is_in_capitals(context.term) && ends)
+    (has_only_lead_words_before(context) && (ends || has_continuation(context)))
+        || (is_in_capitals(context.term) && ends)
 }
 
 /// Whether one word is used as a stamp: "Example Corp Confidential", "strictly confidential", "Confidential report".
 fn is_word_stamp(context: TermContext<'_>) -> bool {
     let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
     let is_heading = is_capitalised(context.term) && split_words(context.clause_before()).all(is_capitalised);
-    let is_stressed =
-        has_only_lead_words_before(context) && !context.begins_clause() && context.sentence_before() == context.clause_before();
+    let is_stressed = has_only_lead_words_before(context)
+        && !context.begins_clause()
+        && context.sentence_before() == context.clause_before();
 
     let mut rest = split_words(context.sentence_after());
     let is_title =

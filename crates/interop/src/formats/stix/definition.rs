@@ -11,7 +11,8 @@ use uuid::Uuid;
 use super::well_known::{TLP_DEFINITIONS, TlpVersion, tlp_for_definition_id};
 use crate::formats::misp::non_tlp_marking_tags;
 use crate::values::labelling::{
-    MarkingPart, WrittenLabels, choose_tlp_to_write, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
+    MarkingPart, WrittenLabels, choose_tlp_to_write, describe_four_level_tlp_loss, list_marking_losses,
+    to_four_level_tlp,
 };
 
 pub(super) const TLP_2_EXTENSION: &str = "extension-definition--60a3c5c5-0d10-413e-aab3-9e08dde9e88d";

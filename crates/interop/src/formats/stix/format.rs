@@ -19,7 +19,8 @@ use super::stored::{OutsideObjects, StoredDependencies};
 use super::{custom, intake, references, skipped, units};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{
-    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type, new_intelligence_object,
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type,
+    new_intelligence_object,
 };
 use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::values::json::{self, Value};
@@ -77,7 +78,8 @@ impl Format for StixFormat {
         if view.is_full() {
             return Vec::new();
         }
-        let invalid = rebuild::rebuild_and_visit_valid_objects(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
+        let invalid =
+            rebuild::rebuild_and_visit_valid_objects(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
         [invalid, json::generalised_losses(view.units())].concat()
     }
 
@@ -190,8 +192,9 @@ fn parse_document(value: &Value<'_>, stored: &StoredDependencies) -> Result<Pars
         apply_common_restrictions_to_units(&mut units, analysis.widest)
     };
 
-    let version =
-        ObjectVersion(document.read_or_derive_version().or_else(|| Some(document.latest_modified_ms()? / 1_000)).unwrap_or_default());
+    let version = ObjectVersion(
+        document.read_or_derive_version().or_else(|| Some(document.latest_modified_ms()? / 1_000)).unwrap_or_default(),
+    );
     let mut object = new_intelligence_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
     object.source = source;
     Ok(ParsedObject { object, warnings: [skipped::skipped_object_warnings(&document), analysis.warnings].concat() })

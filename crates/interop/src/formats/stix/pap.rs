@@ -41,13 +41,22 @@ impl RedPapLabeller {
     }
 
     /// The object with the label, or `None` if it needs none. `granular` are the definitions that mark its properties.
-    pub(super) fn add_red_pap_if_missing(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
+    pub(super) fn add_red_pap_if_missing(
+        &mut self,
+        object: &Value<'_>,
+        marking: &Marking,
+        granular: &[String],
+    ) -> Option<String> {
         if marking.pap != Pap::Red || is_marking_definition(object) {
             return None;
         }
         let mut references: Vec<String> =
             read_string_list(object, "object_marking_refs").into_iter().map(Into::into).collect();
-        if references.iter().chain(granular).any(|id| self.known.resolve_and_track_unreadable(id, &mut Vec::new()).pap == Some(Pap::Red)) {
+        if references
+            .iter()
+            .chain(granular)
+            .any(|id| self.known.resolve_and_track_unreadable(id, &mut Vec::new()).pap == Some(Pap::Red))
+        {
             return None;
         }
 

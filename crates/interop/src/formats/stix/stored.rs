@@ -33,7 +33,10 @@ pub struct StoredObject {
 /// The review decisions on marking definitions that are recorded in normalised documents.
 pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
     let values = json::parse_sequence(native).into_iter().flatten().flatten();
-    values.filter_map(|value| Some(StixDocument::from_json(&value).ok()?.parse_reviewed_tlp_levels())).flatten().collect()
+    values
+        .filter_map(|value| Some(StixDocument::from_json(&value).ok()?.parse_reviewed_tlp_levels()))
+        .flatten()
+        .collect()
 }
 
 /// Stored objects, and those that the intake took out of the document because they are invalid.

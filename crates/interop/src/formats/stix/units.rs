@@ -218,7 +218,9 @@ impl StixSplitRule<'_, '_> {
     fn choose_unit_spec(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let other = |marking: &Marking| UnitSpec::new(UnitKind::Other, PROPERTY, marking.clone());
         match place {
-            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.build_object_unit_spec(*at, self.objects.get(*at)?, value)),
+            [Step::Key(OBJECTS), Step::Index(at)] => {
+                Some(self.build_object_unit_spec(*at, self.objects.get(*at)?, value))
+            }
             [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.choose_property_unit_spec(*at, inside, value),
             [Step::Key(CREATOR)] => self.metadata?.creator.as_ref()?.marking.as_ref().map(other),
             [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
@@ -297,7 +299,12 @@ impl StixSplitRule<'_, '_> {
     /// without the rest of the object. That is so for labels (except a creator's), for granular markings (STIX's way
     /// to restrict single properties) and the properties that they select, and for optional references whose target
     /// may be hidden. Returns `None` for any other value.
-    fn choose_property_unit_spec(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+    fn choose_property_unit_spec(
+        &self,
+        position: usize,
+        path_in_object: &[Step<'_>],
+        value: &Value<'_>,
+    ) -> Option<UnitSpec> {
         let facts = self.objects.get(position)?;
         let granular = facts.granular_marking_at(path_in_object);
 

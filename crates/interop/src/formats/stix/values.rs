@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::pattern::{Comparison, Pattern};
-use super::validate::{is_observable, read_text, read_stix_pattern};
+use super::validate::{is_observable, read_stix_pattern, read_text};
 use crate::formats::format::ParseError;
 use crate::formats::indicator::RULE_TYPES;
 use crate::values::json::Value;

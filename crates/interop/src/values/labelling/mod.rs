@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
 pub(crate) use conditions::format_condition_tags;
 pub(crate) use iep_terms::LIMITS;
-pub(crate) use label::{Label, lowercase_and_remove_whitespace, fold_look_alike, is_invisible};
+pub(crate) use label::{Label, fold_look_alike, is_invisible, lowercase_and_remove_whitespace};
 pub(crate) use stated::{LabelCollector, StatedHandling, add_iep_term, escape_for_display, is_stricter_than_green};
 pub use stated_pap::states_pap_amber;
 pub use written::{MarkingPart, WrittenLabels};

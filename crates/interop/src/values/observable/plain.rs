@@ -9,9 +9,11 @@ use super::{DomainName, Host, Observable, WebAddress};
 /// stay joined by `|`. `None` if the value is empty, or is not the address, name, port or digest that its type says.
 pub fn plain_value(type_name: &str, value: &str) -> Option<String> {
     match split_composite(type_name, value) {
-        Some([(first_type, first), (second_type, second)]) => {
-            Some(format!("{}|{}", normalise_single_value(first_type, first)?, normalise_single_value(second_type, second)?))
-        }
+        Some([(first_type, first), (second_type, second)]) => Some(format!(
+            "{}|{}",
+            normalise_single_value(first_type, first)?,
+            normalise_single_value(second_type, second)?
+        )),
         None if type_name.ends_with("|port") => {
             let (host, port) = parse_host_and_port(&clean_and_refang(value))?;
             Some(format!("{host}|{port}"))

@@ -68,8 +68,11 @@ fn refang_partial_forms(text: &str) -> String {
     // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");
-    replace_matched_symbols(text, |rest| if is_escaped || !rest.starts_with('\\') { match_partial_form(rest) } else { None })
-        .into_owned()
+    replace_matched_symbols(
+        text,
+        |rest| if is_escaped || !rest.starts_with('\\') { match_partial_form(rest) } else { None },
+    )
+    .into_owned()
 }
 
 /// `find` gives the replacement for the start of a text, and how many bytes it replaces.

@@ -75,9 +75,10 @@ impl SearchValue {
                 };
                 std::iter::once(KeyRange::Exactly(observable.key())).chain(around).collect()
             }
-            SearchTarget::Network(network) => {
-                list_key_prefixes_in_network(network).map(KeyRange::Prefix).chain(supernet_key_ranges(network)).collect()
-            }
+            SearchTarget::Network(network) => list_key_prefixes_in_network(network)
+                .map(KeyRange::Prefix)
+                .chain(supernet_key_ranges(network))
+                .collect(),
             SearchTarget::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reverse_labels()))],
         };
         first.into_iter().chain(others).collect()

@@ -125,7 +125,8 @@ impl AccountAdmin {
 
     /// Disables an account. One that is already disabled keeps its earlier date.
     fn disable_account(&self, id: &str, now: UnixSeconds) -> Result<Account> {
-        self.accounts.update_account(&parse_account_id(id)?, |account| account.disabled = account.disabled.or(Some(now)))
+        self.accounts
+            .update_account(&parse_account_id(id)?, |account| account.disabled = account.disabled.or(Some(now)))
     }
 
     /// Lets a disabled account be used again.
@@ -147,7 +148,8 @@ impl AccountAdmin {
         let expires = compute_expiry(now, days, key_days_max(officer))?;
         let (key, entry) = generate_key(now, expires, scope)?;
 
-        let changed = self.accounts.update_account(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
+        let changed =
+            self.accounts.update_account(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
         Ok((changed, key))
     }
 

@@ -111,7 +111,9 @@ impl AccountFiles {
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
 
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
-        let Some(base) = self.base.take().filter(|_| is_few) else { return self.write_snapshot_and_clear_changes(index) };
+        let Some(base) = self.base.take().filter(|_| is_few) else {
+            return self.write_snapshot_and_clear_changes(index);
+        };
 
         // Limit the combined size, so that the full snapshot that a removal requires always fits.
         let bytes = encode_changes(index, &changed, &base);

@@ -56,5 +56,9 @@ pub(crate) async fn limit_anonymous(
     let permit = limits.permits.acquire().await;
     let response = next.run(request).await;
     drop(permit);
-    limits.responses.apply_memory_and_time_limits(response, limits.everybody.clone()).await.ok_or_else(unread_responses_error)
+    limits
+        .responses
+        .apply_memory_and_time_limits(response, limits.everybody.clone())
+        .await
+        .ok_or_else(unread_responses_error)
 }

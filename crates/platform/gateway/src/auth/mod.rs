@@ -245,7 +245,11 @@ fn parse_basic_key(token: &str) -> Option<KeyDigest> {
 }
 
 /// Middleware that passes a request on with its [`Caller`] and [`KeyScope`] or rejects it, and logs it.
-pub(crate) async fn authenticate_serve_and_log(State(auth): State<Arc<Authenticator>>, request: Request, next: Next) -> Response {
+pub(crate) async fn authenticate_serve_and_log(
+    State(auth): State<Arc<Authenticator>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let started = Instant::now();
     let info = RequestInfo::from_request(&request);
     let path = request.uri().path().to_owned();

@@ -32,7 +32,10 @@ pub trait Connector: Send + 'static {
     /// Does one bounded piece of work, and stores its position after the work is durable. The future may be dropped at any `await`.
     ///
     /// An error in a single item is not a [`ConnectorFailure`]: continue with the others, and report it with [`ConnectorHandle::set_item_problem`].
-    fn run_sync_step(&mut self, trigger: StepTrigger) -> impl Future<Output = Result<StepProgress, ConnectorFailure>> + Send;
+    fn run_sync_step(
+        &mut self,
+        trigger: StepTrigger,
+    ) -> impl Future<Output = Result<StepProgress, ConnectorFailure>> + Send;
 
     /// Called every second during a back-off, for a connector whose backlog grows meanwhile. It must not contact the peer.
     fn refresh_backlog(&mut self) {}

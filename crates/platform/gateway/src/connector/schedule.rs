@@ -106,7 +106,12 @@ impl ConnectorTimer {
         }
     }
 
-    pub(super) fn schedule_retry_with_backoff(&mut self, trigger: StepTrigger, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn schedule_retry_with_backoff(
+        &mut self,
+        trigger: StepTrigger,
+        retry_after: Option<Duration>,
+        now: Instant,
+    ) {
         let retry_max = self.schedule.retry_max;
         let pauses = ExponentialBuilder::default().with_min_delay(RETRY_MIN).with_max_delay(retry_max);
         let backoff = self.backoff.get_or_insert_with(|| pauses.without_max_times().build());

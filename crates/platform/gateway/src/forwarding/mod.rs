@@ -12,5 +12,5 @@ mod tests;
 mod writer;
 
 pub use announcement::announce_and_accept_forwarding;
-pub use routing::{ReadOnlyDatabaseView, build_forwarding_router, add_write_forwarding_layer};
+pub use routing::{ReadOnlyDatabaseView, add_write_forwarding_layer, build_forwarding_router};
 pub use writer::WriterClient;

@@ -89,7 +89,8 @@ impl Pair {
             description.paths.add_path_operation(path, vec![HttpMethod::Get], Operation::new());
         }
         let client = WriterClient::new(&storage, "national");
-        let gateway = add_write_forwarding_layer(routes, RouteScopes::from_openapi(&description), &[], view.clone(), client);
+        let gateway =
+            add_write_forwarding_layer(routes, RouteScopes::from_openapi(&description), &[], view.clone(), client);
         Self { view, gateway, direct, handle, serving, _hub: hub }
     }
 }

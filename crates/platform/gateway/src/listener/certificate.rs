@@ -77,7 +77,11 @@ impl ServerTlsIdentity {
 }
 
 /// Generates and stores a self-signed certificate and its key. Returns the key in PEM.
-fn generate_and_store_certificate(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Vec<u8>, ListenerError> {
+fn generate_and_store_certificate(
+    folder: &StateDirectory,
+    domain: &str,
+    now: UnixSeconds,
+) -> Result<Vec<u8>, ListenerError> {
     let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
     let key = key_pair.serialize_pem().into_bytes();
 

@@ -39,7 +39,11 @@ impl ReverseProxy {
     }
 }
 
-async fn restore_addresses_and_limit_requests(State(proxy): State<Arc<ReverseProxy>>, mut request: Request, next: Next) -> Response {
+async fn restore_addresses_and_limit_requests(
+    State(proxy): State<Arc<ReverseProxy>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     request.extensions_mut().insert(proxy.base_url.clone());
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(address)| address.ip());
     let Some(peer) = peer.filter(|peer| proxy.proxies.contains(*peer)) else { return next.run(request).await };

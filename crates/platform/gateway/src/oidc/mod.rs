@@ -114,7 +114,9 @@ impl TokenVerifier {
         claims.remove(&self.settings.claim);
         add_missing_claims(&mut claims, &user_info);
         add_missing_claims(&mut user_info, &claims);
-        self.extract_subject_unless_unverified(&claims).and(self.extract_subject_unless_unverified(&user_info)).map_err(|error| error.to_string())
+        self.extract_subject_unless_unverified(&claims)
+            .and(self.extract_subject_unless_unverified(&user_info))
+            .map_err(|error| error.to_string())
     }
 
     fn extract_subject_unless_unverified(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {

@@ -227,7 +227,8 @@ async fn responses_are_limited_in_size() {
     assert_eq!(call(&server.url(), &server.egress(), "fits").await.unwrap().body.len(), LIMIT);
     let remote = OutboundClient::new(&server.url(), &server.egress()).unwrap();
     for path in ["silent", "dripping"] {
-        let outcome = remote.send(remote.build_request(Method::GET, path).timeout(Duration::from_millis(300)), LIMIT).await;
+        let outcome =
+            remote.send(remote.build_request(Method::GET, path).timeout(Duration::from_millis(300)), LIMIT).await;
         assert!(matches!(outcome, Err(OutboundError::Timeout)), "{path}: {outcome:?}");
     }
 }
@@ -242,7 +243,10 @@ async fn the_idle_timeout_begins_with_the_body() {
     let remote =
         OutboundClient { idle_timeout: PAUSE_MAX, ..OutboundClient::new(&server.url(), &server.egress()).unwrap() };
     assert!(remote.send(remote.build_request(Method::GET, "working"), LIMIT).await.is_ok());
-    assert!(matches!(remote.send(remote.build_request(Method::GET, "stalled"), LIMIT).await, Err(OutboundError::Timeout)));
+    assert!(matches!(
+        remote.send(remote.build_request(Method::GET, "stalled"), LIMIT).await,
+        Err(OutboundError::Timeout)
+    ));
 }
 
 #[tokio::test]

@@ -218,8 +218,9 @@ mod tests {
 
     #[test]
     fn the_scale_is_round_and_holds_the_highest_stack() {
-        let top =
-            |a, b| ColumnChart::new("", ["x".to_owned()]).with_series("a", [a]).with_series("b", [b]).compute_y_axis_max();
+        let top = |a, b| {
+            ColumnChart::new("", ["x".to_owned()]).with_series("a", [a]).with_series("b", [b]).compute_y_axis_max()
+        };
         assert_eq!([top(0, 0), top(1, 2), top(20, 9), top(500, 401)], [2, 4, 30, 1_000]);
     }
 

@@ -170,8 +170,10 @@ impl Sessions {
     /// Deletes expired entries and those of disabled accounts, so that re-enabling an account does not revive its sessions.
     pub fn delete_invalid(&self) -> Result<(), ServiceError> {
         let stored = self.entries.read_range("", "", ENTRIES_MAX)?.into_iter();
-        let ended: Vec<_> =
-            stored.filter(|(_, entry)| self.resolve_valid_session(entry).is_none()).map(|(name, _)| (name, None)).collect();
+        let ended: Vec<_> = stored
+            .filter(|(_, entry)| self.resolve_valid_session(entry).is_none())
+            .map(|(name, _)| (name, None))
+            .collect();
         if !ended.is_empty() {
             self.entries.commit_changes(ended)?;
         }

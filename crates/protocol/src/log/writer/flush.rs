@@ -72,7 +72,12 @@ impl Writer {
         };
     }
 
-    pub(super) fn persist_signature_or_schedule_retry(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn persist_signature_or_schedule_retry(
+        &mut self,
+        now: WriterTime,
+        note: SignedCheckpoint,
+        out: &mut Vec<LogWriterOutput>,
+    ) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Signing(flight) if self.is_valid_checkpoint_for_head(&note, flight.flush.head) => {
                 out.push(LogWriterOutput::PersistNote(note.clone()));

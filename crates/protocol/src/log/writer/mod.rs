@@ -144,7 +144,12 @@ impl Writer {
         match input {
             // New entries from callers.
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
-                self.enqueue_or_refuse_append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
+                self.enqueue_or_refuse_append(
+                    now,
+                    QueuedAppend { ticket, lane, leaves, announced_bytes },
+                    durability,
+                    &mut out,
+                );
             }
 
             LogWriterInput::Queued(ticket) => self.record_and_report_queueing_result(ticket, true, &mut out),

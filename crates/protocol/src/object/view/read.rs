@@ -126,7 +126,12 @@ impl ParsedView {
     ///
     /// `salted_units` counts the units that came with explicit salts, and `disclosed` holds the hashes of their
     /// leaves.
-    fn verify_markings_and_root(&self, share: &PublishShare, salted_units: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
+    fn verify_markings_and_root(
+        &self,
+        share: &PublishShare,
+        salted_units: usize,
+        disclosed: &Subtrees,
+    ) -> Result<(), ViewError> {
         // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
         if self.markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
             return Err(ViewError::ShareMarkingTooWeak);

@@ -276,7 +276,9 @@ impl<'t> View<'t> {
             units.into_iter().try_for_each(|(_, encoded)| out.write_all(&encoded))?;
         }
 
-        self.encode_and_visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
+        self.encode_and_visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| {
+            out.write_all(encoded)
+        })
     }
 
     /// Encodes each unit (record) that a redacted copy of a document discloses, in document order, and calls

@@ -13,7 +13,13 @@ impl SyncEngine {
     /// mirror, our copy of that log. This is how a hub catches up after it has missed entries.
     ///
     /// Nothing is written here: commands to store the entries or to report the peer are pushed to `step.out`.
-    pub(super) fn verify_and_commit_package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
+    pub(super) fn verify_and_commit_package(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        log: LogId,
+        bytes: &[u8],
+    ) {
         // If a log's owner has signed two histories (a fork), the log is frozen: we copy it only up to a fixed
         // size.
         let end = self.mirror_size_limit(&log);

@@ -9,7 +9,13 @@ use crate::limits::ANNOUNCEMENTS_QUEUED_MAX;
 use crate::sync::announcement::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
 impl SyncEngine {
-    pub(super) fn verify_and_apply_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
+    pub(super) fn verify_and_apply_announcement(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        id: MessageId,
+        bytes: &[u8],
+    ) {
         // Read the log id first, to apply the rate limit before any signature is verified.
         let Some(log) = Announcement::peek_log(bytes) else {
             step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Reject });

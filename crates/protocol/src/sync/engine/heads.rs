@@ -13,7 +13,12 @@ use crate::sync::directory::{KnownLog, NoteVerifyError, UnverifiedNote};
 
 impl SyncEngine {
     /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
-    pub(super) fn compare_heads_and_request_checkpoints(&mut self, step: &mut StepContext<'_>, from: HubId, heads: &[LogHead]) {
+    pub(super) fn compare_heads_and_request_checkpoints(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        heads: &[LogHead],
+    ) {
         let mut wanted = Vec::new();
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
@@ -36,7 +41,12 @@ impl SyncEngine {
     }
 
     /// Processes checkpoint notes, stopping at the first invalid one.
-    pub(super) fn reconcile_peer_checkpoints(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
+    pub(super) fn reconcile_peer_checkpoints(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        notes: Vec<(LogId, String)>,
+    ) {
         for (log, note) in notes {
             if let Err(violation) = self.verify_and_reconcile_checkpoint(step, from, log, &note) {
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: violation });

@@ -142,7 +142,9 @@ impl SyncEngine {
 
         // Whenever peers cannot complete the search, fall back to what the local copy alone can prove.
         match search.next_step() {
-            ForkSearchStep::Ask(_) if search.is_timed_out(step.now) => self.prove_fork_or_resume_fetch(step, log, &search),
+            ForkSearchStep::Ask(_) if search.is_timed_out(step.now) => {
+                self.prove_fork_or_resume_fetch(step, log, &search)
+            }
             ForkSearchStep::Ask(index) => {
                 let Some(to) = choose_peer_to_ask(&search, &self.peers) else {
                     return self.prove_fork_or_resume_fetch(step, log, &search);

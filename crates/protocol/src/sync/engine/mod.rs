@@ -143,21 +143,27 @@ impl SyncEngine {
             SyncEngineInput::PeerDown(hub) => self.remove_peer_and_reassign_work(&mut step, hub),
 
             // New log entries that arrive by gossip, either as raw bytes or already checked outside the engine.
-            SyncEngineInput::Announcement { from, id, bytes } => self.verify_and_apply_announcement(&mut step, from, id, &bytes),
+            SyncEngineInput::Announcement { from, id, bytes } => {
+                self.verify_and_apply_announcement(&mut step, from, id, &bytes)
+            }
             SyncEngineInput::Examined { from, id, examined } => {
                 self.handle_checked_announcement(&mut step, from, id, *examined)
             }
 
             // What peers report about their copies of the logs: sizes and root hashes (heads), the same with the
             // owner's signature (notes), and Merkle proofs that help to locate a contradiction (paths).
-            SyncEngineInput::Heads { from, heads } => self.compare_heads_and_request_checkpoints(&mut step, from, &heads),
+            SyncEngineInput::Heads { from, heads } => {
+                self.compare_heads_and_request_checkpoints(&mut step, from, &heads)
+            }
             SyncEngineInput::Notes { from, notes } => self.reconcile_peer_checkpoints(&mut step, from, notes),
             SyncEngineInput::Path { from, log, index, path } => {
                 self.advance_fork_search_with_proof(&mut step, from, log, index, path)
             }
 
             // Answers to our requests for missing entries.
-            SyncEngineInput::Package { from, log, bytes } => self.verify_and_commit_package(&mut step, from, log, &bytes),
+            SyncEngineInput::Package { from, log, bytes } => {
+                self.verify_and_commit_package(&mut step, from, log, &bytes)
+            }
             SyncEngineInput::FetchEnded { from, log } => self.finish_or_continue_fetch(&mut step, from, log),
 
             SyncEngineInput::Tick => self.run_periodic_tasks(&mut step),

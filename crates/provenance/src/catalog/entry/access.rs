@@ -180,7 +180,9 @@ impl Catalog {
 
     fn may_match_all_groups(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
         for terms in groups.iter().filter(|terms| !terms.iter().any(|term| has_term(row, *term))) {
-            if !has_term_table_marker(row) || self.find_table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
+            if !has_term_table_marker(row)
+                || self.find_table_positions(record, terms)?.is_some_and(|found| found.is_empty())
+            {
                 return Ok(false);
             }
         }

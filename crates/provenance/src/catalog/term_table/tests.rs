@@ -43,7 +43,11 @@ fn one_more_unit_writes_a_few_rows() {
     let mut values = Vec::from_iter(0..5_000);
     store.receive(vec![edition(&store, 1, &values)]).unwrap();
     values.insert(70, 9_999);
-    let object = store.objects.encrypt_objects_and_persist_keys(vec![edition(&store, 2, &values).object.unwrap()]).unwrap().remove(0);
+    let object = store
+        .objects
+        .encrypt_objects_and_persist_keys(vec![edition(&store, 2, &values).object.unwrap()])
+        .unwrap()
+        .remove(0);
     let name = object.record.object;
     let mut batch = store.db.new_batch();
     put_objects(&mut batch, &[(store.logs.log_number(&name.log).unwrap(), name.index, &object)]).unwrap();

@@ -8,7 +8,7 @@ use super::rows::{
     DIRECTORY, INVALID, PAGE, PAGE_PAIRS_MAX, Pair, SLOT_MAP, TABLE_ROW, UnitTerms, decode_page, encode_page,
     kind_prefix, page_key, parse_page_key, segment_prefix, slot_map_key, table_prefix,
 };
-use super::slot_map::{SlotMap, find_free_slots, build_used_slot_mask};
+use super::slot_map::{SlotMap, build_used_slot_mask, find_free_slots};
 use crate::catalog::postings::posting_key;
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;

@@ -28,7 +28,8 @@ fn exercise(db: &Db) -> Vec<Vec<u8>> {
     for round in 0..40 {
         // Held across later commits, which must discard what they change.
         let hinted: Vec<_> = (0..30).map(|_| random.key(3..=5)).collect();
-        let set = db.postgres_databases().map(|it| it.main.prefetch(Cf::Cursor.name(), hinted.iter().cloned()).unwrap());
+        let set =
+            db.postgres_databases().map(|it| it.main.prefetch(Cf::Cursor.name(), hinted.iter().cloned()).unwrap());
         held.push((hinted, set));
         let mut batch = db.new_batch();
         for _ in 0..100 {

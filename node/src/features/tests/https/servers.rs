@@ -58,7 +58,12 @@ impl Peer {
     async fn sync(&mut self, bench: &Bench) -> Value {
         let listed: Vec<(String, u64)> = if self.reads_feed {
             let manifest = self.get(bench, "GET", "/feed/manifest.json", Value::Null).await;
-            manifest.as_object().unwrap().iter().map(|(uuid, line)| (uuid.clone(), misp::parse_saved_timestamp(line))).collect()
+            manifest
+                .as_object()
+                .unwrap()
+                .iter()
+                .map(|(uuid, line)| (uuid.clone(), misp::parse_saved_timestamp(line)))
+                .collect()
         } else {
             let index = self.get(bench, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
             let line = |line: &Value| (line["uuid"].as_str().unwrap().to_owned(), misp::parse_saved_timestamp(line));

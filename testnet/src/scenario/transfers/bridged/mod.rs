@@ -66,7 +66,11 @@ struct BridgedScenario<'a> {
 /// bridges, the hubs that exchange files. After each restriction in the west, a northern hub must serve the same as
 /// a western one. Runs `only` some parts, or all if that is empty. `partner` may hold another release's programs
 /// for the north.
-pub(crate) fn run_bridged_restrictions_scenario(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
+pub(crate) fn run_bridged_restrictions_scenario(
+    directory: &Path,
+    only: &[BridgedScenarioPart],
+    partner: Option<&Path>,
+) -> Result<()> {
     let programs = Programs::locate_without_token()?;
     let partner = partner.map(Programs::from_directory).transpose()?;
     let west = consortium::create_topology(directory, "west", &["AT", "LU", "EE"])?;

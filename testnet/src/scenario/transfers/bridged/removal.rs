@@ -90,7 +90,8 @@ impl BridgedScenario<'_> {
         bridge.backup(&backup)?;
 
         // The backup has no record that these events crossed.
-        let uuids = self.publish_and_track_events(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
+        let uuids = self
+            .publish_and_track_events(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
         let (relabelled, event) = fixture::small("relabelled");
         self.publish_and_track_events(owner, std::slice::from_ref(&event))?;
         let unchanged = self.publish_across_bridge(MEMBER, "unchanged")?;

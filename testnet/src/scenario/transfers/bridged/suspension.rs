@@ -76,7 +76,10 @@ impl BridgedScenario<'_> {
         let outgoing = self.publish_small_event(bridge, "for a suspended hub")?;
         let incoming = self.publish_small_event(self.north.hub(BRIDGE), "from a suspended hub")?;
         self.west.network.wait_for(BRIDGE, "a waiting file", DEADLINE, |hub| {
-            Ok(consortium::fetch_incoming_transfer_status(hub, "north")?["waiting"].to_string().contains("is suspended").then_some(()))
+            Ok(consortium::fetch_incoming_transfer_status(hub, "north")?["waiting"]
+                .to_string()
+                .contains("is suspended")
+                .then_some(()))
         })?;
         ensure!(bridge.fetch_object(&incoming)?.is_none(), "an event of the suspended hub was imported");
         ensure!(self.north.hub(BRIDGE).fetch_object(&outgoing)?.is_none(), "the suspended hub was sent an event");
@@ -108,7 +111,8 @@ impl BridgedScenario<'_> {
         bridge.run_text(&["transfer", "resend", "north", "--from", "1"])?;
         self.north.network.wait_for(BRIDGE, "the resend", DEADLINE, |hub| {
             let sent = consortium::fetch_outgoing_transfer_status(bridge, "north")?;
-            let is_imported = consortium::fetch_incoming_transfer_status(hub, "west")?["last_file"] == sent["last_file"];
+            let is_imported =
+                consortium::fetch_incoming_transfer_status(hub, "west")?["last_file"] == sent["last_file"];
             Ok((sent["resending_from"].is_null() && is_imported).then_some(()))
         })
     }

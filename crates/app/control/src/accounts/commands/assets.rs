@@ -42,7 +42,11 @@ pub struct AssetsArguments {
 }
 
 /// Shows a constituent's assets, after changing them if the arguments ask for that.
-pub(super) fn show_or_change_assets(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
+pub(super) fn show_or_change_assets(
+    client: &ControlClient,
+    arguments: &AssetsArguments,
+    output: Output,
+) -> CommandResult {
     let account = &arguments.account;
     let assets = collect_assets(arguments)?;
     let registered = if arguments.remove { Vec::new() } else { assets.products.clone() };

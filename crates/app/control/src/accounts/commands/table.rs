@@ -66,7 +66,13 @@ pub(super) fn import_accounts(client: &ControlClient, arguments: &ImportArgument
         report = save_keys_or_remove_file(outcome, key_file, keys_path)?;
     }
 
-    fetch_previews_and_print_registration(client, output, &report, render_import_report(&report, keys_path), &report.products)
+    fetch_previews_and_print_registration(
+        client,
+        output,
+        &report,
+        render_import_report(&report, keys_path),
+        &report.products,
+    )
 }
 
 /// Uploads the table with the command's options.

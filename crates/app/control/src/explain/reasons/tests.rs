@@ -27,7 +27,11 @@ async fn a_release_is_explained_by_the_policy_of_its_time() {
     hub.policies.roll_back_policy(ALICE, RollbackRequest { reason: "it is over".into() }).await.unwrap();
 
     let query = ExplainQuery { hub: "LU".into(), ..ExplainQuery::default() };
-    let then = hub.explainer.explain_release_decisions(ExplainQuery { object: Some(UUID.into()), ..query.clone() }, None).await.unwrap();
+    let then = hub
+        .explainer
+        .explain_release_decisions(ExplainQuery { object: Some(UUID.into()), ..query.clone() }, None)
+        .await
+        .unwrap();
     assert_eq!(rules(&then), [(false, "not-to-lu", "national")]);
     assert_eq!(then.objects[0].answers[0].reasons[0].inputs["principal.country"], "LU");
     let now = hub.explainer.explain_release_decisions(query, Some(EVENT.into())).await.unwrap();

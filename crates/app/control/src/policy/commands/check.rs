@@ -36,7 +36,11 @@ pub(super) fn print_policy_warnings(client: &ControlClient, source: &PolicySourc
     check_policy_and_print_findings(client, source, |checked| !checked.findings.is_empty());
 }
 
-fn check_policy_and_print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: fn(&PolicyCheckReport) -> bool) {
+fn check_policy_and_print_findings(
+    client: &ControlClient,
+    source: &PolicySourceText,
+    is_wanted: fn(&PolicyCheckReport) -> bool,
+) {
     let below: Vec<PolicyBundle> =
         std::iter::once(PolicyBundle::baseline()).chain(fetch_consortium_bundle(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)

@@ -12,7 +12,11 @@ use crate::documents::ValidatedFiles;
 use crate::explain;
 use crate::explain::types::ExplainResponse;
 
-pub(super) fn show_decision_explanation(client: &ControlClient, arguments: &PolicyExplainArguments, output: Output) -> CommandResult {
+pub(super) fn show_decision_explanation(
+    client: &ControlClient,
+    arguments: &PolicyExplainArguments,
+    output: Output,
+) -> CommandResult {
     output.print_success(&fetch_explanation(client, "/v1/explain", arguments)?, explain::text::render_decisions)
 }
 

@@ -11,7 +11,11 @@ use crate::impact;
 use crate::impact::commands::ImpactArguments;
 use crate::impact::types::{ImpactRelease, ImpactResponse};
 
-pub(super) fn show_releases_to_hub(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
+pub(super) fn show_releases_to_hub(
+    client: &ControlClient,
+    arguments: &ImpactArguments,
+    output: Output,
+) -> CommandResult {
     output.print_success(&impact::commands::fetch_impact(client, arguments)?, render_releases)
 }
 

@@ -14,7 +14,11 @@ use super::outcome::{INDEXING, report_search_outcome};
 use crate::list::commands::{align_columns, format_to_minute, mark_imported_cells, render_heading};
 
 /// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
-pub(super) fn search_and_print_objects(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+pub(super) fn search_and_print_objects(
+    client: &ControlClient,
+    arguments: &SearchArguments,
+    output: Output,
+) -> CommandResult {
     let request = build_request(arguments);
     let page: SearchPage =
         client.post(OBJECTS_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;

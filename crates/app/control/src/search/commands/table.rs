@@ -13,7 +13,11 @@ use super::arguments::SearchArguments;
 use super::outcome::report_search_outcome;
 use crate::list::commands::format_to_minute;
 
-pub(super) fn show_value_lookup_table(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+pub(super) fn show_value_lookup_table(
+    client: &ControlClient,
+    arguments: &SearchArguments,
+    output: Output,
+) -> CommandResult {
     let list = arguments.file.as_deref().map(|file| files::read_and_decode_text(file, LIST_BYTES_MAX)).transpose()?;
     let request = LookupRequest {
         values: arguments.values.clone(),

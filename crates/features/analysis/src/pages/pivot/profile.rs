@@ -8,7 +8,7 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
-use cresset_ui::text::{format_count_with_noun, defang, format_timestamp, format_number};
+use cresset_ui::text::{defang, format_count_with_noun, format_number, format_timestamp};
 use cresset_ui::{
     ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, build_download_response, render,
 };
@@ -218,7 +218,11 @@ impl ProfilePage {
 /// How many hubs reported sightings. Unnamed sightings may come from any number of hubs, the named ones included.
 fn format_reporter_count(sightings: &[SightingTally]) -> String {
     let named = sightings.iter().filter(|tally| tally.this_hub || tally.country.is_some()).count();
-    if named == sightings.len() { format_count_with_noun(named, "hub") } else { format!("at least {}", format_count_with_noun(named.max(1), "hub")) }
+    if named == sightings.len() {
+        format_count_with_noun(named, "hub")
+    } else {
+        format!("at least {}", format_count_with_noun(named.max(1), "hub"))
+    }
 }
 
 fn build_co_occurrence_links(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {

@@ -8,7 +8,7 @@ use cresset_ui::{FormFields, PageError, Viewer, build_download_response};
 use serde::Serialize;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::export::{ResultExportFormat, select_output_target, allow_red_unless_exported};
+use crate::export::{ResultExportFormat, allow_red_unless_exported, select_output_target};
 use crate::search::{SearchRequest, SearchSortOrder};
 
 /// The conditions and the order that a form gives. A person reads the result, so the best match comes first by default.

@@ -12,7 +12,7 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::text::{look_up_country_name, humanise_format_name, format_number, humanise_sector_name};
+use cresset_ui::text::{format_number, humanise_format_name, humanise_sector_name, look_up_country_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
@@ -223,7 +223,8 @@ impl TextSearchPage {
         let context = viewer.context();
         let is_cleared = viewer.account.cleared;
         let snapshot = context.hub.membership();
-        let countries = snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), look_up_country_name(hub.country)));
+        let countries =
+            snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), look_up_country_name(hub.country)));
         let formats = context.access.formats().content_types().map(short_name);
         let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
         Self {
@@ -234,7 +235,9 @@ impl TextSearchPage {
             sectors: prepend_any_option(sort_and_dedup_options(
                 SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))),
             )),
-            formats: prepend_any_option(sort_and_dedup_options(formats.map(|name| (name.to_owned(), humanise_format_name(name))))),
+            formats: prepend_any_option(sort_and_dedup_options(
+                formats.map(|name| (name.to_owned(), humanise_format_name(name))),
+            )),
             labels: prepend_any_option(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
             answer,
             closed: Vec::new(),

@@ -105,7 +105,9 @@ async fn organisations_with_different_assets_share_a_list_without_victims() {
 async fn organisations_share_a_view_until_policy_tells_them_apart() {
     let (hub, feeds, keys) = start().await;
     let accounts = &hub.context.accounts;
-    accounts.update_account(&principal(&hub, "Grid").account, |it| it.organisation.sector = Some(Sector::Health)).unwrap();
+    accounts
+        .update_account(&principal(&hub, "Grid").account, |it| it.organisation.sector = Some(Sector::Health))
+        .unwrap();
     accounts.update_account(&principal(&hub, "Port").account, |it| it.organisation.public_body = true).unwrap();
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", GREEN)).await;
     assert_eq!(lists(&hub, &keys, "").await, ["a"; 3]);

@@ -60,7 +60,11 @@ impl<'a> DetectionResultFilter<'a> {
     }
 
     /// Removes the excluded indicators, for attributes that were read without rendering their event.
-    pub(super) fn remove_excluded_indicators(&self, handle: &ObjectHandle, found: &mut Vec<Indicator>) -> Result<(), StoreError> {
+    pub(super) fn remove_excluded_indicators(
+        &self,
+        handle: &ObjectHandle,
+        found: &mut Vec<Indicator>,
+    ) -> Result<(), StoreError> {
         let mut decisions = self.detector.assess_indicators(Some(handle), found)?.into_iter();
         found.retain(|_| decisions.next().is_some_and(|decision| !self.is_excluded(&decision)));
         Ok(())

@@ -113,7 +113,8 @@ impl RestSearch<'_, '_> {
 
         events.sort_unstable();
         for (_, uuid) in events {
-            if self.add_matches_until_full(self.reader.open_listed_event(self.listing_scope(), uuid)?, page)?.is_break() {
+            if self.add_matches_until_full(self.reader.open_listed_event(self.listing_scope(), uuid)?, page)?.is_break()
+            {
                 break;
             }
         }
@@ -146,7 +147,9 @@ impl RestSearch<'_, '_> {
         match listed.published_handle() {
             Some(handle) if !self.accepts_version(handle) => Ok(ControlFlow::Continue(())),
             // Events selected by an index nearly always match, so they are opened without checking their entries first.
-            Some(_) if !self.query.terms.is_empty() => self.add_matches_until_full(self.open_if_matching(listed)?, page),
+            Some(_) if !self.query.terms.is_empty() => {
+                self.add_matches_until_full(self.open_if_matching(listed)?, page)
+            }
             _ if self.entry_may_match(listed)? => self.add_matches_until_full(listed.open()?, page),
             _ => Ok(ControlFlow::Continue(())),
         }

@@ -112,7 +112,9 @@ fn build_row(hub: &HubEntry, contributor: Option<&String>, figures: Option<&Part
 }
 
 fn sort_rows_by_name(mut rows: Vec<ParticipationRow>) -> Vec<ParticipationRow> {
-    rows.sort_by_cached_key(|row| (text::look_up_country_name(&row.country), row.domain.clone(), row.contributor.clone()));
+    rows.sort_by_cached_key(|row| {
+        (text::look_up_country_name(&row.country), row.domain.clone(), row.contributor.clone())
+    });
     rows
 }
 

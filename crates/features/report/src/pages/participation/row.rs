@@ -23,7 +23,9 @@ impl ParticipationRow {
         let ParticipationMetrics { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
         [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
             |(part, all)| match (part * 100 + all / 2).checked_div(all) {
-                Some(percent) => (format!("{percent}%"), format!("{} of {}", text::format_number(part), text::format_number(all))),
+                Some(percent) => {
+                    (format!("{percent}%"), format!("{} of {}", text::format_number(part), text::format_number(all)))
+                }
                 None => ("–".to_owned(), String::new()),
             },
         )

@@ -75,8 +75,9 @@ impl Publisher {
         // Compare it with the last edition, to catch a broken download. No other edition may be released in
         // between.
         let _editions_lock = self.editions.lock().await;
-        let (ScreenedEdition { mut edition, withdrawn }, last) =
-            self.run_blocking_with_service(move |service| screen_edition_and_load_last(service, &document, owner)).await?;
+        let (ScreenedEdition { mut edition, withdrawn }, last) = self
+            .run_blocking_with_service(move |service| screen_edition_and_load_last(service, &document, owner))
+            .await?;
         let change = last.count_changes(&edition);
         let mut warnings = check_edition(&edition, &last, change.dropped, &query)?;
 
@@ -131,7 +132,8 @@ impl Publisher {
         // A saved plan got its version when it was made.
         if query.plan_bytes.is_none() {
             let parameters = self.resolve_parameters(query)?;
-            self.run_blocking_with_service(move |service| force_new_version_if_stricter(service, uuid, &parameters)).await?;
+            self.run_blocking_with_service(move |service| force_new_version_if_stricter(service, uuid, &parameters))
+                .await?;
         }
         Ok(())
     }
@@ -234,7 +236,11 @@ fn warn_of_withdrawn_rows(
 
     let mut warnings = Vec::new();
     for object in withdrawn.iter().take(WITHDRAWN_NAMED_MAX) {
-        let origin = service.catalog.load_version_history(object)?.first().and_then(|record| snapshot.roster.hub(&record.origin));
+        let origin = service
+            .catalog
+            .load_version_history(object)?
+            .first()
+            .and_then(|record| snapshot.roster.hub(&record.origin));
         let hub = origin.map_or("its owner", |hub| hub.domain.as_str());
         let uuid = object.hyphenated();
         let warning = format!(

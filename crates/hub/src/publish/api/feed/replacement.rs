@@ -3,7 +3,7 @@
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use crate::catalog::ownership::{Recipients, load_recipients, load_own_versions};
+use crate::catalog::ownership::{Recipients, load_own_versions, load_recipients};
 use crate::error::ServiceError;
 use crate::order::{PublishParameters, find_destruction_deadline};
 use crate::publish::Publisher;

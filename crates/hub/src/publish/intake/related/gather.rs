@@ -210,7 +210,11 @@ impl ContextCollector<'_, '_, '_> {
     }
 
     /// Adds to `found` a limited number of the other documents that have each link.
-    fn select_linked_documents(&mut self, links: &BTreeSet<Link>, found: &mut DependencyDocuments) -> Result<(), StoreError> {
+    fn select_linked_documents(
+        &mut self,
+        links: &BTreeSet<Link>,
+        found: &mut DependencyDocuments,
+    ) -> Result<(), StoreError> {
         let Self { owner, graph, is_reassessed, .. } = *self;
         let mut selector =
             DocumentSelector { service: self.lookup.service, graph, owner, is_reassessed, selected: found };

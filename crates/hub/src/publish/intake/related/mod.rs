@@ -143,7 +143,8 @@ fn mark_document(
     let in_context = context.parse(document, parsed).map_err(PublishError::Parse)?;
 
     // Apply its own labels and the detectors, as far as reviewers have not overruled them.
-    let Some((mut marked, answers)) = RememberedAnswers::load_and_assign_versions(&service.store, vec![in_context])?.pop()
+    let Some((mut marked, answers)) =
+        RememberedAnswers::load_and_assign_versions(&service.store, vec![in_context])?.pop()
     else {
         return Ok(None);
     };

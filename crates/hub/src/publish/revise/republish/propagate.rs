@@ -109,7 +109,11 @@ fn choose_scope_and_record_progress(
 }
 
 /// The local STIX versions that changed since `before`. `None` unless they all evidently belong to this request.
-fn list_stored_versions_unless_concurrent(service: &Publisher, before: Cursor, response: &PublishResponse) -> Option<Vec<ObjectRef>> {
+fn list_stored_versions_unless_concurrent(
+    service: &Publisher,
+    before: Cursor,
+    response: &PublishResponse,
+) -> Option<Vec<ObjectRef>> {
     let own_uuids: BTreeSet<String> = response.objects.iter().map(|object| object.uuid.clone()).collect();
     let page = service.catalog.changes_after(before, CONCURRENT_MAX + own_uuids.len()).next_page().ok()?;
     if page.more {

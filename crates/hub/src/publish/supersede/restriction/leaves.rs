@@ -138,7 +138,9 @@ fn journal_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves
     let is_finished =
         leaves == Leaves::Signed && earlier == SupersededScope::load_logged(store, &service.log.id, &scope.uuid)?;
     if is_finished {
-        return store.cursors.change_cursors([scope.build_decided_scope_row(), scope.build_logged_scope_row(&service.log.id)]);
+        return store
+            .cursors
+            .change_cursors([scope.build_decided_scope_row(), scope.build_logged_scope_row(&service.log.id)]);
     }
 
     store.cursors.change_cursors([scope.build_decided_scope_row()])?;

@@ -16,7 +16,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use super::comparison::{Content, Depth, Transition, enumerate_possible_transitions};
 use super::leaves::find_views_to_supersede;
 use crate::catalog::Catalog;
-use crate::catalog::ownership::{load_release_tables, load_own_versions};
+use crate::catalog::ownership::{load_own_versions, load_release_tables};
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::catalog::views::reorder_container_first;
 use crate::membership::MembershipSnapshot;
@@ -125,7 +125,11 @@ struct EarlierRelease {
 
 impl EarlierRelease {
     fn from_table(table: ReleaseAudit) -> Self {
-        Self { unit_classes: table.unit_classes().collect(), given: group_released_classes_by_hub(&table), classes: table.classes }
+        Self {
+            unit_classes: table.unit_classes().collect(),
+            given: group_released_classes_by_hub(&table),
+            classes: table.classes,
+        }
     }
 
     /// Stands in for a lost decision table: each of `hubs` may have all of the copy. `None` if the copy is unreadable too.
@@ -261,9 +265,13 @@ impl<'a> Successor<'a> {
 
         // If the copy cannot be compared, assume the worst.
         match self.find_transitions(copy, release)? {
-            Some(actual) => actual.iter().for_each(|transition| self.accumulate_effect_of_transition(release, transition, effect)),
+            Some(actual) => {
+                actual.iter().for_each(|transition| self.accumulate_effect_of_transition(release, transition, effect))
+            }
             None => {
-                for transition in enumerate_possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len()) {
+                for transition in
+                    enumerate_possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len())
+                {
                     self.accumulate_effect_of_transition(release, &transition, effect);
                 }
             }
@@ -297,7 +305,8 @@ impl<'a> Successor<'a> {
         let formats = &self.catalog.formats;
         let depth = if self.is_announced && self.unrecoverable.is_empty() { Depth::Values } else { Depth::Texts };
         let classes = release.unit_classes.iter().copied();
-        let before = Content::from_units(formats.schema(&copy.format), &reorder_container_first(view.units()), classes, depth);
+        let before =
+            Content::from_units(formats.schema(&copy.format), &reorder_container_first(view.units()), classes, depth);
         drop(view);
 
         let object = &self.planned.parsed.object;

@@ -52,7 +52,9 @@ fn has_asn_column(columns: &[Column], sample: &[Vec<String>]) -> bool {
 
 /// A sinkhole's log names the malware and both ends of each connection.
 fn is_sinkhole_log(columns: &[Column]) -> bool {
-    let networks = || columns.iter().filter(|column| column.holds_machines_or_mailboxes() || column.meaning == ColumnMeaning::Victim);
+    let networks = || {
+        columns.iter().filter(|column| column.holds_machines_or_mailboxes() || column.meaning == ColumnMeaning::Victim)
+    };
     any_header_has_word(columns, "malware botnet family")
         && networks().any(Column::is_destination)
         && networks().any(|column| !column.is_destination())

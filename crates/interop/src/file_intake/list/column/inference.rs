@@ -97,8 +97,10 @@ fn reclassify_non_indicator_host_columns(columns: &mut [Column], sample: &[Vec<S
     let is_scan = has_header(SCAN_HEADERS)
         || has_header("cve") && has_header("port")
         || has_header("risk") && has_header("protocol");
-    let is_flow = any(&|column| column.holds_machines_or_mailboxes() && (column.is_hostile || has_any_word(&column.words, SOURCES)))
-        || any(&|column| column.holds_machines_or_mailboxes() && !column.is_destination()) && is_abuse_report(columns, sample);
+    let is_flow = any(&|column| {
+        column.holds_machines_or_mailboxes() && (column.is_hostile || has_any_word(&column.words, SOURCES))
+    }) || any(&|column| column.holds_machines_or_mailboxes() && !column.is_destination())
+        && is_abuse_report(columns, sample);
 
     for column in columns.iter_mut().filter(|column| column.holds_machines_or_mailboxes() && !column.is_hostile) {
         if is_scan && !has_generic || is_flow && has_any_word(&column.words, DESTINATIONS) {

@@ -42,7 +42,8 @@ pub(crate) fn is_archive_document_or_mail(file: &[u8]) -> bool {
 
 /// Whether JSON or XML is n6, STIX 1 or OpenIOC.
 pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
-    n6::is_n6(text) || xml::parse_root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
+    n6::is_n6(text)
+        || xml::parse_root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
 }
 
 /// Decodes one file with all that is in it, within one set of limits.
@@ -212,7 +213,8 @@ impl Decoder {
         let text = match LegacyText::from_bytes(bytes) {
             None => String::from_utf8_lossy(bytes),
             Some(legacy) => {
-                let code_page = self.code_page.or(declared).unwrap_or_else(|| self.detect_and_report_code_page(&legacy));
+                let code_page =
+                    self.code_page.or(declared).unwrap_or_else(|| self.detect_and_report_code_page(&legacy));
                 self.holds.extend(find_sign_in_other_code_page(&legacy, code_page));
                 code_page.decode(bytes).into()
             }
@@ -226,7 +228,8 @@ impl Decoder {
         self.notes
             .push(format!("the file is not UTF-8 and was read as {code_page}; `--encoding` names another code page"));
         if let Some(rival) = rival {
-            let [one, other] = legacy.find_first_difference([code_page, rival]).map(|text| sanitise_and_shorten_name(text.trim()));
+            let [one, other] =
+                legacy.find_first_difference([code_page, rival]).map(|text| sanitise_and_shorten_name(text.trim()));
             let cause = format!("its encoding is unclear: it says `{one}` in {code_page}, and `{other}` in {rival}");
             let hint = "name the right one, as in `--encoding windows-1250`, or save the file as UTF-8";
             self.uncertain_code_page.get_or_insert(IntakeError::new(cause, hint));

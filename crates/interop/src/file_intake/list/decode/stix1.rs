@@ -160,7 +160,8 @@ impl<'e> Stix1PackageReader<'e> {
 
     fn read_tlp_or_hold_list(&mut self, structure: &XmlElement) -> Option<Tlp> {
         let stated = structure.self_and_descendants().find_map(|element| element.attribute("color"));
-        let text = structure.self_and_descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
+        let text =
+            structure.self_and_descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
         let colour = signs::colour(stated.unwrap_or(&text));
         if colour.is_none() || stated.is_some() && !structure.children.is_empty() {
             let name = structure.attribute("color").or(structure.attribute("type")).unwrap_or(&structure.name);

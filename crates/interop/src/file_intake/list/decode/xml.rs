@@ -117,7 +117,8 @@ struct TreeBuilder {
 
 impl TreeBuilder {
     fn open_element(&mut self, start: &BytesStart<'_>) -> Result<(), String> {
-        let owned = unescaped_attributes(start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
+        let owned =
+            unescaped_attributes(start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
         let name = start.local_name().into_inner().to_owned();
         let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
 

@@ -45,7 +45,8 @@ impl ListReader<'_> {
         // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
         let has_only_names = names_only_files_or_organisations(&parsed);
-        let signs = if has_only_names { table.find_heading_restrictions(&record.cells) } else { RestrictionSigns::default() };
+        let signs =
+            if has_only_names { table.find_heading_restrictions(&record.cells) } else { RestrictionSigns::default() };
         let is_fresh = self.previous != PreviousLine::Row;
         if has_only_names && self.begin_table_if_header(cursor, is_fresh || repeats_header)? {
             return Ok(1);
@@ -107,12 +108,22 @@ impl ListReader<'_> {
         let begins_with_type = record.cells.first().is_some_and(|cell| TypeHint::from_type_name(cell).is_some());
 
         if parsed.unread.is_none() && begins_with_type {
-            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Open, self.classify_text(cursor.line, signs));
+            self.apply_labels_and_record_outcome(
+                cursor,
+                signs,
+                LabelScope::Open,
+                self.classify_text(cursor.line, signs),
+            );
         } else if let Some(title) = filled.first()
             && signs::names_victim(title)
         {
             self.section.apply_heading(title);
-            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Section, self.classify_text(cursor.line, signs));
+            self.apply_labels_and_record_outcome(
+                cursor,
+                signs,
+                LabelScope::Section,
+                self.classify_text(cursor.line, signs),
+            );
         } else {
             self.other_lines += 1;
             self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
@@ -183,7 +194,12 @@ impl ListReader<'_> {
         // Report doubtful header cells, and apply any label in the header, such as TLP:RED, to the rows below.
         let line = self.event.report.line_location(cursor.number);
         header.cells_needing_review().for_each(|cell| self.event.report.record_cell_and_warn(line, cell));
-        self.apply_labels_and_record_outcome(cursor, header.find_restriction_signs(), LabelScope::Section, LineOutcome::Header);
+        self.apply_labels_and_record_outcome(
+            cursor,
+            header.find_restriction_signs(),
+            LabelScope::Section,
+            LineOutcome::Header,
+        );
         self.previous = PreviousLine::Row;
         Ok(true)
     }

@@ -165,7 +165,8 @@ fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRow
 pub(super) fn validate_ods_and_find_hidden_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
     let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut content = OdsSizeScanner::default();
-    for (index, _) in list_normalised_part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml") {
+    for (index, _) in list_normalised_part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml")
+    {
         for_each_xml_event(&mut package, index, &mut |event| content.measure_event_and_check_limits(&event))?;
     }
     Ok(content.hidden)

@@ -26,7 +26,8 @@ pub(super) use syntax::parse_timestamp;
 /// Validates a document from [`json::parse`](crate::json::parse). Returns its violations, schema violations first.
 pub fn validate(document: &Value<'_>) -> Vec<Violation> {
     let root = LocatedValue::root(document);
-    let version = if root.text_at_equals("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
+    let version =
+        if root.text_at_equals("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
     let mut report = ValidationReport { version, violations: Vec::new() };
     structure::ROOT.check(SCHEMA, &root, &mut report);
     let tree = products::ProductGroups::validate_tree_and_collect_groups(&root, &mut report);

@@ -20,7 +20,9 @@ pub(super) fn check_profile_requirements<'a>(
         }
         "csaf_security_incident_response" => check_notes_and_references(&document, report),
         "csaf_security_advisory" | "csaf_vex" => check_vulnerabilities(root, &category, tree, report),
-        "csaf_deprecated_security_advisory" if report.is_csaf_2_1() => check_vulnerabilities(root, &category, tree, report),
+        "csaf_deprecated_security_advisory" if report.is_csaf_2_1() => {
+            check_vulnerabilities(root, &category, tree, report)
+        }
         "csaf_withdrawn" | "csaf_superseded" if report.is_csaf_2_1() => {
             check_withdrawn_or_superseded(root, &document, report)
         }

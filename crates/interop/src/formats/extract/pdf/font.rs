@@ -150,10 +150,15 @@ impl Font {
         while let (Some(first), Some(next)) = (items.next().and_then(to_integer), items.next()) {
             sink.spend_budget(ENTRY_COST)?;
             match next {
-                Object::Array(widths) => (first..=u32::MAX)
-                    .zip(widths)
-                    .try_for_each(|(code, each)| self.widths.insert_and_spend_budget(sink, code, code, width(Some(each))))?,
-                last => self.widths.insert_and_spend_budget(sink, first, to_integer(last).unwrap_or(first), width(items.next()))?,
+                Object::Array(widths) => (first..=u32::MAX).zip(widths).try_for_each(|(code, each)| {
+                    self.widths.insert_and_spend_budget(sink, code, code, width(Some(each)))
+                })?,
+                last => self.widths.insert_and_spend_budget(
+                    sink,
+                    first,
+                    to_integer(last).unwrap_or(first),
+                    width(items.next()),
+                )?,
             }
         }
         Ok(())

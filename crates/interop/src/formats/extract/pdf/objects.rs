@@ -145,7 +145,9 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
             // Stream data belongs to the object just read.
             Token::Keyword(b"stream") => attach_stream(lexer, &mut objects)?,
             Token::Keyword(_) => open_object = None,
-            Token::Comment(text) => sink.push_within_budget(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
+            Token::Comment(text) => {
+                sink.push_within_budget(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?
+            }
         }
     }
 

@@ -33,7 +33,11 @@ enum Operand {
 /// Whether a rule's condition ends with an aggregation of Sigma 1, such as `| count() > 5`.
 pub(super) fn has_aggregation(root: &YamlNode) -> bool {
     let conditions = root.get_non_null("detection").and_then(|section| section.get_non_null("condition"));
-    conditions.into_iter().flat_map(YamlNode::list_items_or_self).filter_map(YamlNode::text).any(|text| text.contains('|'))
+    conditions
+        .into_iter()
+        .flat_map(YamlNode::list_items_or_self)
+        .filter_map(YamlNode::text)
+        .any(|text| text.contains('|'))
 }
 
 /// Checks the selections and the condition in `detection` or `filter`.

@@ -152,7 +152,9 @@ fn check_timespan(span: &YamlNode) -> Result<(), RuleError> {
 
 fn check_optional_correlation_keys(section: &YamlNode) -> Result<(), RuleError> {
     let check_optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
-        section.get_non_null(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
+        section
+            .get_non_null(key)
+            .map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
     };
     check_optional("generate", |node| node.has_type(ScalarType::Boolean), "true or false")?;
     check_optional(
@@ -171,7 +173,8 @@ fn check_rule_expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<()
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
     ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
     condition::check_grammar_and_selection_names(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
-    let listed: BTreeSet<&str> = rules.into_iter().flat_map(YamlNode::list_items_or_self).filter_map(YamlNode::text).collect();
+    let listed: BTreeSet<&str> =
+        rules.into_iter().flat_map(YamlNode::list_items_or_self).filter_map(YamlNode::text).collect();
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 

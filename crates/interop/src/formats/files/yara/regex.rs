@@ -104,7 +104,11 @@ pub(super) fn check_condition_regex(regex: &Regex, source: &str) -> Result<(), R
     check_yara_x_syntax(pattern, at + 1)?;
 
     ensure(!contains_node(&regex.ast, &is_unescaped_brace), at, "a literal `{` needs a backslash")?;
-    ensure(!contains_node(&regex.ast, &has_empty_first_branch), at, "YARA rejects an empty group or an empty first alternative")?;
+    ensure(
+        !contains_node(&regex.ast, &has_empty_first_branch),
+        at,
+        "YARA rejects an empty group or an empty first alternative",
+    )?;
     if contains_node(&regex.ast, &has_excessive_count) {
         return Err(compile_error(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }

@@ -167,7 +167,8 @@ impl CustomCluster {
     /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
     /// restricted clusters and relations yield nothing.
     pub(super) fn shareable_relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
-        let own = if is_true(self.fields.get("published")) { read_distribution_if_shareable(&self.fields) } else { None };
+        let own =
+            if is_true(self.fields.get("published")) { read_distribution_if_shareable(&self.fields) } else { None };
         members(&self.fields, RELATIONS).filter_map(move |relation| {
             let target =
                 ObjectUuid::parse_hyphenated(&scalar_to_string(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;

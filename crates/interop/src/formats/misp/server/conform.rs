@@ -179,15 +179,23 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         FieldRule::Base64 => FieldRepair::accept_if_valid_or(text.is_some_and(is_base64), Replaced(None)),
 
         // A model names the kind of element that a note or relationship refers to, such as `Attribute`.
-        FieldRule::Model => FieldRepair::accept_if_valid_or(text.is_some_and(schema::accepts_analyst_data), Replaced(None)),
-        FieldRule::RequiredModel => FieldRepair::accept_if_valid_or(text.is_some_and(schema::accepts_analyst_data), Unusable),
+        FieldRule::Model => {
+            FieldRepair::accept_if_valid_or(text.is_some_and(schema::accepts_analyst_data), Replaced(None))
+        }
+        FieldRule::RequiredModel => {
+            FieldRepair::accept_if_valid_or(text.is_some_and(schema::accepts_analyst_data), Unusable)
+        }
 
         // Flags and numbers.
         FieldRule::Flag => FieldRepair::accept_if_valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
         FieldRule::Integer => FieldRepair::accept_if_valid_or(parse_integer(value).is_some(), Replaced(None)),
-        FieldRule::Score => FieldRepair::accept_if_valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable),
+        FieldRule::Score => {
+            FieldRepair::accept_if_valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable)
+        }
         FieldRule::Level { min, max, default } => match parse_integer(value) {
-            Some(level) if (min..=max).contains(&level) => FieldRepair::convert_unless_canonical(value, level.to_string()),
+            Some(level) if (min..=max).contains(&level) => {
+                FieldRepair::convert_unless_canonical(value, level.to_string())
+            }
             _ => FieldRepair::replace_with(default),
         },
 
@@ -211,7 +219,9 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
             None => FieldRepair::replace_with(&timestamp.to_string()),
         },
         FieldRule::Date => match text.and_then(|text| text.get(..10)) {
-            Some(day) if timestamps::is_portable_iso_8601(day) => FieldRepair::convert_unless_canonical(value, day.to_owned()),
+            Some(day) if timestamps::is_portable_iso_8601(day) => {
+                FieldRepair::convert_unless_canonical(value, day.to_owned())
+            }
             _ => FieldRepair::replace_with(&timestamps::format_utc_date(timestamp)),
         },
         FieldRule::Seen if text.is_some_and(timestamps::is_portable_iso_8601) => Valid,

@@ -215,7 +215,9 @@ impl SearchCriteria {
 
     /// Whether evaluating the search requires the event's content.
     pub fn asks_for_content(&self) -> bool {
-        self.attribute.requires_matching_attribute() || self.attribute.uuid.is_some() || self.attribute.anywhere.is_some()
+        self.attribute.requires_matching_attribute()
+            || self.attribute.uuid.is_some()
+            || self.attribute.anywhere.is_some()
     }
 
     /// Whether the event itself or any of its attributes matches.
@@ -235,7 +237,10 @@ impl SearchCriteria {
 
     /// Whether attributes are selected by nothing but `uuid`, `type`, `to_ids` and `deleted`, and are not sorted.
     pub fn is_plain(&self) -> bool {
-        self.attribute.has_only_basic_filters() && self.event.excluded_tags.is_none() && !self.metadata && self.order.is_none()
+        self.attribute.has_only_basic_filters()
+            && self.event.excluded_tags.is_none()
+            && !self.metadata
+            && self.order.is_none()
     }
 
     /// Whether the search is [plain](Self::is_plain), and `uuid` does not single out attributes of this event.

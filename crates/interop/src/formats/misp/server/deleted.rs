@@ -83,7 +83,9 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     collect_deleted_uuids(event, &mut gone);
 
     let mut out = RawJsonWriter::begin_event();
-    event.fields().for_each(|(key, value)| write_field_erasing_deleted(key, value, ChildDeletion::Stays(&gone), &mut out));
+    event
+        .fields()
+        .for_each(|(key, value)| write_field_erasing_deleted(key, value, ChildDeletion::Stays(&gone), &mut out));
     Ok(out.end_event().finish_into_buffer(document))
 }
 

@@ -76,7 +76,11 @@ impl ElementAddition {
     }
 
     /// Writes an event that has only these elements.
-    fn serialise_as_event_update(elements: &[Value<'_>], list: ElementKind, mut element_writer: NewElementWriter) -> Vec<u8> {
+    fn serialise_as_event_update(
+        elements: &[Value<'_>],
+        list: ElementKind,
+        mut element_writer: NewElementWriter,
+    ) -> Vec<u8> {
         let mut out = RawJsonWriter::begin_event();
         out.write_key(list.key());
         out.write_opening_bracket('[');

@@ -72,7 +72,12 @@ fn complete_common_fields<'m>(
 }
 
 /// Replaces the source's IDs, distribution and sharing group, which are local to a server.
-fn replace_ids_and_distribution(element: &mut Fields, uuid: ObjectUuid, labels: &ElementLabels, parent: &ElementContext<'_>) {
+fn replace_ids_and_distribution(
+    element: &mut Fields,
+    uuid: ObjectUuid,
+    labels: &ElementLabels,
+    parent: &ElementContext<'_>,
+) {
     let overrides: [(&str, Value); 5] = [
         ("uuid", uuid.hyphenated().into()),
         ("id", parent.numbering.number_of(&uuid).to_string().into()),
@@ -98,7 +103,11 @@ fn set_common_defaults(element: &mut Fields, parent: &ElementContext<'_>) {
 }
 
 /// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.
-pub(super) fn add_labels_and_complete_tags(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
+pub(super) fn add_labels_and_complete_tags(
+    element: &mut Fields,
+    labels: &ElementLabels,
+    event: Option<&ElementLabels>,
+) {
     normalise_tag_list(element);
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));

@@ -123,7 +123,11 @@ pub(super) fn copy_with_id_and_labels(
     let remaining = element.iter().filter(|(key, _)| !omitted_keys.contains(&key.as_str()));
     let mut fields: Fields = remaining.map(|(key, value)| (key.clone(), value.clone())).collect();
     fields.insert("id".into(), number_of(uuid).to_string().into());
-    add_labels_and_complete_tags(&mut fields, event.markings.find_labels_by_uuid(uuid).unwrap_or(event.markings.container()), None);
+    add_labels_and_complete_tags(
+        &mut fields,
+        event.markings.find_labels_by_uuid(uuid).unwrap_or(event.markings.container()),
+        None,
+    );
     fields
 }
 

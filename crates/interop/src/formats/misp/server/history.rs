@@ -116,7 +116,8 @@ impl EventHistory {
                 remember_tags(&portion.fields, &mut self.event_tags, &mut self.names);
             }
             for list in DELETABLE {
-                members(&portion.fields, list).for_each(|element| self.record_element_version(list, None, element, was_fetched));
+                members(&portion.fields, list)
+                    .for_each(|element| self.record_element_version(list, None, element, was_fetched));
             }
         }
         self.record_removals(version);
@@ -271,7 +272,13 @@ impl EventHistory {
     }
 
     /// Records an element of the version that is being added, and how it differs from the previous version.
-    fn record_element_version(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
+    fn record_element_version(
+        &mut self,
+        list: &'static str,
+        parent: Option<ObjectUuid>,
+        fields: &Fields,
+        was_fetched: bool,
+    ) {
         let Some(uuid) = uuid_of(fields) else { return };
         let content = Some(hash_content(fields));
         let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory::new(list, parent, fields, content));

@@ -72,7 +72,11 @@ impl Revision {
         self.queue_analyst_data_additions(change, &|element| element.get("id").is_none())
     }
 
-    fn queue_analyst_data_additions(&mut self, document: &[u8], is_wanted: &dyn Fn(&Value<'_>) -> bool) -> Result<(), ParseError> {
+    fn queue_analyst_data_additions(
+        &mut self,
+        document: &[u8],
+        is_wanted: &dyn Fn(&Value<'_>) -> bool,
+    ) -> Result<(), ParseError> {
         if ElementKind::ANALYST_DATA.iter().any(|kind| contains_text(document, kind.key())) {
             let document = parse_large(document)?;
             for_each_element(strip_event_wrapper(&document), &mut |parent, (kind, uuid), element| {

@@ -74,7 +74,12 @@ pub fn restated(
     version: ObjectVersion,
     cause: &ObjectUuid,
 ) -> Result<Vec<u8>, RebuildError> {
-    rebuild_document_with_version(view, graph, version, vec![(RESTATED.to_owned(), quote_json_string(&cause.hyphenated()))])
+    rebuild_document_with_version(
+        view,
+        graph,
+        version,
+        vec![(RESTATED.to_owned(), quote_json_string(&cause.hyphenated()))],
+    )
 }
 
 /// Like [`restated`], but the result is marked as a new document, without the stored version's restrictions.

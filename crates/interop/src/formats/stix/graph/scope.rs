@@ -135,8 +135,9 @@ impl<'g> InheritanceScope<'g> {
     pub(super) fn record_least_restrictive_marking(&mut self, graph: &Graph, link: Link) {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
-            own.is_none_or(|own| node.is_report_like_container() && (own.is_background_knowledge() || node.creator == Some(link.id)))
-                && !is_provisional(&node.marking)
+            own.is_none_or(|own| {
+                node.is_report_like_container() && (own.is_background_knowledge() || node.creator == Some(link.id))
+            }) && !is_provisional(&node.marking)
                 && node.marking.groups.is_none()
         };
         let rank = |marking: &Marking| (marking.tlp, IndexedMarkingClass::of(marking));
@@ -158,8 +159,9 @@ impl<'g> InheritanceScope<'g> {
             return Some(IgnoredParts { marking, ..IgnoredParts::default() });
         }
 
-        let references =
-            BTreeSet::from_iter(node.references.keys().copied().filter(|id| self.should_ignore_reference(graph, node, id)));
+        let references = BTreeSet::from_iter(
+            node.references.keys().copied().filter(|id| self.should_ignore_reference(graph, node, id)),
+        );
         let is_needed = references.is_empty() || self.is_related_apart_from(node, &references);
         is_needed.then_some(IgnoredParts { marking: false, references })
     }

@@ -60,7 +60,9 @@ impl Graph {
         let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
             definitions.add_if_marking_definition(&object, &mut Vec::new());
-            return Some(ExplicitMarking::from_handling(definitions.resolve_and_track_unreadable(&node.id, &mut Vec::new())));
+            return Some(ExplicitMarking::from_handling(
+                definitions.resolve_and_track_unreadable(&node.id, &mut Vec::new()),
+            ));
         }
 
         // Leave out the label that was added on publishing, and mere terms of use. Then read what remains.

@@ -207,7 +207,11 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Returns the UUID that the row states, or else that of the organisation with this name, or else a new one.
-    fn find_or_generate_organisation_uuid(&self, row: &Row, name: AccountImportCell<'_>) -> Result<ObjectUuid, RowError> {
+    fn find_or_generate_organisation_uuid(
+        &self,
+        row: &Row,
+        name: AccountImportCell<'_>,
+    ) -> Result<ObjectUuid, RowError> {
         if let Some(cell) = self.table.find_filled_cell(row, CsvColumn::OrganisationUuid) {
             return parse_organisation_uuid(cell.text).map_err(|error| cell.row_error(error));
         }

@@ -122,8 +122,10 @@ async fn a_scan_opens_nothing_and_decides_once_for_equal_objects_and_red_is_logg
     let catalog = &hub.hub.services.catalog;
     let before = settled_counters(catalog).await;
     let mut rows = 0;
-    let rest =
-        cleared.without_red_or_authorship().scan_extracts::<Values>(UnixSeconds(0), |_, found| rows += found.len()).unwrap();
+    let rest = cleared
+        .without_red_or_authorship()
+        .scan_extracts::<Values>(UnixSeconds(0), |_, found| rows += found.len())
+        .unwrap();
     assert_eq!((rows, rest.len(), catalog.counters().summaries_read - before.summaries_read), (8, 0, 1));
 
     let rest = cleared.scan_extracts::<Values>(UnixSeconds(0), |_, _| panic!("the read is not logged")).unwrap();

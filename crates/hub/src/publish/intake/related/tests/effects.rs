@@ -114,7 +114,9 @@ async fn a_reassessment_lifts_only_what_no_stored_object_explains() {
     let mut hubs = Hubs::start().await;
     let (uuids, cause) = hubs.restrict_many(WITHDRAWALS_MAX + 1, false).await;
     let reassess = |hubs: &mut Hubs, dry_run| {
-        let result = block_in_place(|| hubs.origin.services.publisher.reassess_markings_and_republish(1_001, None, dry_run)).unwrap();
+        let result =
+            block_in_place(|| hubs.origin.services.publisher.reassess_markings_and_republish(1_001, None, dry_run))
+                .unwrap();
         assert!(result.failed.is_empty(), "{result:?}");
         hubs.replicate();
         (result.affected.len(), hubs.has_text("zq1", false))

@@ -197,8 +197,9 @@ impl Hubs {
     /// Whether any document that the peer serves contains `text`. With `ever`, searches all versions that it has received.
     fn has_text(&self, text: &str, ever: bool) -> bool {
         let catalog = &self.peer.catalog;
-        let versions =
-            |record: ObjectRecord| if ever { catalog.load_version_history(&record.object.uuid).unwrap() } else { vec![record] };
+        let versions = |record: ObjectRecord| {
+            if ever { catalog.load_version_history(&record.object.uuid).unwrap() } else { vec![record] }
+        };
         self.documents().into_iter().flat_map(versions).any(|record| {
             let view = catalog.open(&record.object).unwrap().unwrap();
             view.units().iter().any(|unit| unit.attributes.iter().any(|field| field.value.contains(text)))
