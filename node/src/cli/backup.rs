@@ -68,7 +68,7 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
         }
         response => response.map_err(ClientError::with_write_hint)?,
     };
-    Ok(output.print_success(&response, disk::text::render_backup)?)
+    Ok(output.print_success(&response, disk::text::render_backup_summary)?)
 }
 
 fn open_store(hub: &HubConfig) -> Result<Store, NodeError> {

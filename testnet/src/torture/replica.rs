@@ -130,7 +130,7 @@ pub(crate) async fn fetch_and_compare_object(
     };
 
     let version = object.summary.version;
-    if !has_published_content(&object, promise) {
+    if !matches_published_content(&object, promise) {
         return Ok(ObjectCheckResult::Wrong(object.native));
     }
     if version < promise.version {
@@ -146,7 +146,7 @@ pub(crate) async fn fetch_and_compare_object(
 }
 
 /// Whether an object has the content that its client sent. Only the large object has other versions.
-fn has_published_content(object: &ShowOutput, promise: &AcknowledgedObject) -> bool {
+fn matches_published_content(object: &ShowOutput, promise: &AcknowledgedObject) -> bool {
     let value = object.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
     let version = object.summary.version;
     let is_whole = match promise.is_edition {

@@ -21,7 +21,7 @@ use crate::context::AttachmentContext;
 use crate::directory::FileStage;
 use crate::file::ContentFile;
 
-/// The `log_once` topic that deduplicates Fetch records.
+/// The `log_private_records_once` topic that deduplicates Fetch records.
 const FETCH_TOPIC: &str = "attachment-fetch";
 /// Maximum size of the cache of logged fetches.
 const LOGGED_MAX: usize = 4_096;

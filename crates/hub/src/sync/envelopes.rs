@@ -208,7 +208,7 @@ impl EnvelopeFetcher {
 
 /// Pairs each fetched body with its header in the mirrored log, by which it is judged. Drops those without one.
 fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Vec<ReceivedEnvelope> {
-    let entries = load_fetched_entries(sync, &fetched);
+    let entries = load_entries_of_fetched_bodies(sync, &fetched);
 
     let mut batch = Vec::with_capacity(fetched.len());
     for (entry, (LeafPosition { log, index }, body)) in entries.into_iter().zip(fetched) {
@@ -223,7 +223,7 @@ fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledB
 }
 
 /// The log entry of each fetched body, in order, read one log at a time. An unreadable entry is `None`.
-fn load_fetched_entries(sync: &Replicator, fetched: &[(LeafPosition, SpooledBytes)]) -> Vec<Option<Entry>> {
+fn load_entries_of_fetched_bodies(sync: &Replicator, fetched: &[(LeafPosition, SpooledBytes)]) -> Vec<Option<Entry>> {
     let mut entries = Vec::with_capacity(fetched.len());
     for same_log in fetched.chunk_by(|(leaf, _), (next, _)| leaf.log == next.log) {
         let Some((first, _)) = same_log.first() else { continue };

@@ -200,7 +200,7 @@ fn check_changes_allowed(old: &RosterBody, new: &RosterBody) -> Result<(), Roste
 
     check_hub_changes(old, new)?;
     check_group_changes(old, new)?;
-    check_log_changes(old, new)
+    check_log_history_is_kept(old, new)
 }
 
 /// Checks that every hub stays listed under its country, and that none returns after it left or was removed.
@@ -232,7 +232,7 @@ fn check_group_changes(old: &RosterBody, new: &RosterBody) -> Result<(), RosterE
 }
 
 /// Checks that no log or past log key is changed or removed.
-fn check_log_changes(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
+fn check_log_history_is_kept(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     for hub in &old.hubs {
         let logs = new.hubs.iter().find(|next| next.id == hub.id).map_or(&[][..], |next| &next.logs);
         let continued = logs.iter().zip(&hub.logs).all(|(log, before)| is_log_continued(before, log, old.issued));

@@ -130,7 +130,7 @@ impl<'a> Consortium<'a> {
     fn start_adopted_members(&mut self, count: usize, roster: &Path) -> Result<()> {
         self.start_issuing_service()?;
         for n in 0..count {
-            self.start_adopted_hub(n, roster)?;
+            self.adopt_and_restart_hub(n, roster)?;
         }
         self.network.wait_until_connected()?;
 
@@ -141,7 +141,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Gives an unpacked hub the new `roster`, and restarts it on this network.
-    fn start_adopted_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
+    fn adopt_and_restart_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
         self.network.start_stopped_hub(n)?;
         self.network.hub(n).import_roster(roster)?;
         self.network.stop_hub(n)?;

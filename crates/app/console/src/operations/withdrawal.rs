@@ -57,7 +57,7 @@ impl WithdrawalRegister {
 
     /// Whether this hub published the object's newest version, and the reader may see it.
     fn is_own_and_visible(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        // `decide_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
+        // `decide_grant_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
         // stricter class.
         Ok(match reader.list_version_handles(object)?.pop() {
             Some(newest) if newest.origin == self.hub => reader.with_red().decide_grant_uncached(&newest)?.is_some(),

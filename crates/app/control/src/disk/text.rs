@@ -83,7 +83,7 @@ fn format_leaf_range(finding: &FsckFinding) -> String {
 }
 
 /// Renders the result of a backup.
-pub fn render_backup(answer: &BackupResponse) -> String {
+pub fn render_backup_summary(answer: &BackupResponse) -> String {
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n\
          Keep the whole directory on another disk or machine. To restore it you also need the token and the configuration.\n{}",

@@ -111,7 +111,7 @@ impl ViewRefreshInputs<'_> {
     }
 
     /// Applies the guard and the growth limits.
-    pub(super) fn apply_guard_and_limits(
+    pub(super) fn mark_benign_and_limit_growth(
         &self,
         parts: &mut BTreeMap<ObjectUuid, BlockListObject>,
     ) -> Result<(), StoreError> {
@@ -144,7 +144,7 @@ impl ViewRefreshInputs<'_> {
         }
 
         // Search the object's history for when its first unaccepted version arrived, and for the last accepted one.
-        let versions = self.list_unwithdrawn_versions(&uuid)?;
+        let versions = self.list_live_and_superseded_versions(&uuid)?;
         let arrival = self.find_first_unaccepted_arrival(part, &versions, source)?;
         let accepted = find_last_accepted(versions, &uuid, source);
         let version = accepted.as_ref().map(|handle| handle.object);
@@ -194,7 +194,7 @@ impl ViewRefreshInputs<'_> {
     }
 
     /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.
-    fn list_unwithdrawn_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
+    fn list_live_and_superseded_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
         let mut versions = Vec::new();
         for version in self.reader.list_version_handles(uuid)? {
             if !version.is_withdrawn || self.reader.is_superseded(&version)? {

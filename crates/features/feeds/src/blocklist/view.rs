@@ -227,7 +227,7 @@ impl BlockListView {
 
     /// Reapplies the guard and the growth limits and recomputes the view's digest.
     fn recompute_statuses_and_digest(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
-        inputs.apply_guard_and_limits(&mut self.parts)?;
+        inputs.mark_benign_and_limit_growth(&mut self.parts)?;
         self.guard_generation = inputs.guard.generation();
 
         let mut hasher = HASHER.build_hasher();

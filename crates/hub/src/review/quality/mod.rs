@@ -87,7 +87,7 @@ impl QualityChecks {
 
 /// Reports a unit's values that are on a warning list or, failing that, a benign one.
 fn add_unit_findings(findings: &mut QualityFindings, guard: &Guard, schema: &dyn Schema, position: usize, unit: &Unit) {
-    let listed = find_listed_values(guard.warning_lists(), schema, position, unit);
+    let listed = find_warning_list_matches(guard.warning_lists(), schema, position, unit);
     if !listed.is_empty() {
         let room = LISTED_MAX - findings.listed.len();
         findings.listed.extend(listed.into_iter().take(room));
@@ -99,7 +99,12 @@ fn add_unit_findings(findings: &mut QualityFindings, guard: &Guard, schema: &dyn
 }
 
 /// Checks only indicators meant for detection, because contextual data may legitimately contain harmless values.
-fn find_listed_values(lists: &WarningLists, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
+fn find_warning_list_matches(
+    lists: &WarningLists,
+    schema: &dyn Schema,
+    position: usize,
+    unit: &Unit,
+) -> Vec<ListedValue> {
     if lists.is_empty() || !schema.is_for_detection(unit) {
         return Vec::new();
     }

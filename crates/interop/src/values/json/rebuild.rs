@@ -52,7 +52,7 @@ pub fn each_member(
 
     // A copy with withheld parts is sorted by handling rules, so the units of one member can be far apart. Find the
     // last of each first, to know when a member is complete.
-    let last_units = find_last_units(units, &list)?;
+    let last_units = find_last_unit_per_member(units, &list)?;
 
     let mut assembler = MemberAssembler { depth: list.len() + 1, unfinished: HashMap::new() };
     for (number, unit) in units.iter().enumerate() {
@@ -94,7 +94,7 @@ impl MemberAssembler {
 }
 
 /// Finds the number of the last unit of each member of the array at `list`.
-fn find_last_units(units: &Units, list: &[PathStep]) -> Result<HashMap<PathStep, usize>, RebuildError> {
+fn find_last_unit_per_member(units: &Units, list: &[PathStep]) -> Result<HashMap<PathStep, usize>, RebuildError> {
     let mut last_units = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
         if let Some(step) = find_member_step(&unit, list)? {
