@@ -46,7 +46,8 @@ pub(super) fn read_request_or_stamp(
 /// "Do not share publicly" still allows sharing within the community, and so means TLP:GREEN.
 fn adjust_level_to_audience(tlp: Tlp, context: TermContext<'_>, is_mid_sentence: bool) -> Tlp {
     // In "confidential and not public", the second part adds to the first. A classification has no audience at all.
-    let is_addition = context.next_word().is_some_and(|word| word.eq_ignore_ascii_case("and"));
+    let next_word = context.next_word().unwrap_or_default();
+    let is_addition = ["and", "und", "et"].iter().any(|conjunction| next_word.eq_ignore_ascii_case(conjunction));
     if is_addition || tlp == Tlp::Red {
         return tlp;
     }

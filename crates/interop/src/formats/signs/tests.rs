@@ -84,7 +84,7 @@ fn unclear_signs_ask_a_person() {
         "CONFIDENTIAL REPORT",
         "Please treat as confidential.",
         "This report is confidential and not public.",
-        "TOP SECRET and not public",
+        "TOP SECRET without public release",
         "[INTERNAL] Wave",
         "Classification: Internal",
         "Bitte nicht weitergeben!",
