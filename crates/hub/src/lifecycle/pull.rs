@@ -22,7 +22,8 @@
 //! # What is refused
 //! - A head that is invalid, or that extends the stored head under keys that were replaced, and so may be stolen. The peer
 //!   that sent it does not count as having answered.
-//! - If the whole log was lost: going on before a majority of hubs (not counting this one; of two hubs, the other one) has answered, or if none has a copy.
+//! - If the whole log was lost: going on before enough peers have answered to be a majority of all active hubs (of two
+//!   hubs, the other one), or if none has a copy.
 //! - A newest head that is larger, and was signed more than five seconds after this node started or resumed.
 //!   A second node has the same keys, so this one stops signing until
 //!   an operator acts. Every other refusal is retried, until an operator asks for a successor log; the writer then stays paused.

@@ -10,7 +10,8 @@
 //!    whole document
 //!    - if it does not parse, is classified, exceeds a limit of size, or names an unknown recipient;
 //!    - if it has an unknown retention class, or a retention tag on only part of an object;
-//!    - if an input that the caller names (an object that this one is derived from) is unknown, withdrawn or marked more strictly;
+//!    - if an input that the caller names (an object that this one is derived from) is unknown, withdrawn or marked more strictly,
+//!      or there are too many;
 //!    - if a saved plan no longer gives the same result;
 //!    - if this hub is not in the roster, or the policy that the roster names is not in force.
 //! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
@@ -36,8 +37,9 @@
 //! - In a commit, a refused object releases nothing and does not block the document's other objects. Before a hold,
 //!   only content, inputs, destroy-by time, approval, quality, the window's length and room in the queue are checked, and
 //!   one failure refuses the whole document. A document that releases nothing is never held.
-//! - A version that is refused for erased content, but states a stricter TLP on an existing unit with a UUID, still has
-//!   the served version withdrawn. Its other restrictions take effect only when it is published without that content.
+//! - A version that is refused for erased content, but states a stricter TLP on an existing unit, still has the served
+//!   version withdrawn, if that unit has a UUID, lacks the erased content and needs no review.
+//!   Its other restrictions take effect only when it is published without that content.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -21,7 +21,7 @@
 //! - While the newest version has twins, neither is in force. The version before them applies, without the hubs that
 //!   either twin deactivates, until a roster lists two of the twins as its predecessors. That roster is checked against
 //!   the version before the twins.
-//! - A version is final once an ordinary successor builds on it. A twin of it is reported, but never stored.
+//! - A version is final once any successor names it as its only predecessor. A twin of it is reported, but never stored.
 //! - The old quorum cannot resolve a conflict in which one twin is a rescue.
 //! - Expiry is not checked here, so that a chain still verifies years later.
 //!
