@@ -71,7 +71,7 @@ struct LoggedAlertStep {
 
 impl LoggedAlertStep {
     /// Returns the time of the step's release if the bundle has it, and otherwise that of its own leaf.
-    fn effective_time(&self) -> u64 {
+    fn release_or_leaf_time(&self) -> u64 {
         self.release.map_or(self.time, |release| release.time)
     }
 }
@@ -162,7 +162,9 @@ fn build_timeline(
     mut logged: Vec<(HubId, &LoggedAlertStep)>,
     names: &HubNameTable,
 ) -> AlertTimeline {
-    logged.sort_by_key(|(hub, step)| (step.effective_time(), step.share.warning, step.share.step, *hub, step.index));
+    logged.sort_by_key(|(hub, step)| {
+        (step.release_or_leaf_time(), step.share.warning, step.share.step, *hub, step.index)
+    });
     drop_duplicate_acknowledgements(&mut logged);
 
     // The step that sent the alert describes it. If no bundle has that step, use the earliest one.
@@ -183,7 +185,7 @@ fn build_timeline_step(
     aware: Option<u64>,
     names: &HubNameTable,
 ) -> AlertTimelineStep {
-    let time = step.effective_time();
+    let time = step.release_or_leaf_time();
     AlertTimelineStep {
         time,
         elapsed_s: aware.and_then(|aware| time.checked_sub(aware)),

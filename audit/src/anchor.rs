@@ -39,15 +39,15 @@ pub struct ConfirmationVote {
 }
 
 /// Computes the confirmations of `log` from other hubs' HEADS leaves, which record the log sizes and roots that they saw.
-pub(crate) fn tally_confirmations(
+pub(crate) fn tally_log_confirmations(
     log: &LogReplay,
     all: &ReplaysByLog,
     chain: Option<&RosterChain>,
     demand: &ConfirmationRequirement,
 ) -> ConfirmationTally {
     match demand {
-        ConfirmationRequirement::Fraction(fraction) => tally_by_states(log, all, chain, *fraction),
-        ConfirmationRequirement::Policy(policy) => tally_by_policy(log, all, chain, policy),
+        ConfirmationRequirement::Fraction(fraction) => tally_member_state_confirmations(log, all, chain, *fraction),
+        ConfirmationRequirement::Policy(policy) => tally_policy_witness_confirmations(log, all, chain, policy),
     }
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn find_confirmed_time(replica: &Replica<'_>, confirmed_size: u64) ->
 }
 
 /// Counts the confirmations of `log`, with one vote for each other Member State.
-fn tally_by_states(
+fn tally_member_state_confirmations(
     log: &LogReplay,
     replays: &ReplaysByLog,
     chain: Option<&RosterChain>,
@@ -119,7 +119,7 @@ fn list_sizes_descending(votes: &BTreeMap<String, u64>) -> Vec<u64> {
 /// Computes how many entries of `log` enough witnesses have confirmed. A witness is another hub that has vouched
 /// for the log's content, and the auditor's policy file says which combinations of them suffice. For example, if
 /// any two suffice and three have confirmed 90, 70 and 40 entries, the result is 70.
-fn tally_by_policy(
+fn tally_policy_witness_confirmations(
     log: &LogReplay,
     replays: &ReplaysByLog,
     chain: Option<&RosterChain>,
@@ -134,7 +134,10 @@ fn tally_by_policy(
         log.listed.size.0
     } else {
         // A vote also covers all smaller sizes, so take the largest size that has a quorum.
-        list_sizes_descending(&votes).into_iter().find(|size| has_quorum_at(*size, &votes, policy)).unwrap_or(0)
+        list_sizes_descending(&votes)
+            .into_iter()
+            .find(|size| has_witness_quorum_at_size(*size, &votes, policy))
+            .unwrap_or(0)
     };
 
     // The report shows how many other Member States there are. It shows no number of votes needed, since a policy
@@ -162,7 +165,7 @@ fn collect_witness_votes(log: &LogReplay, replays: &ReplaysByLog, policy: &Witne
 }
 
 /// Whether the witnesses that confirmed at least `size` leaves form a quorum.
-fn has_quorum_at(size: u64, votes: &BTreeMap<String, u64>, policy: &WitnessPolicy) -> bool {
+fn has_witness_quorum_at_size(size: u64, votes: &BTreeMap<String, u64>, policy: &WitnessPolicy) -> bool {
     let witnesses: BTreeSet<&str> =
         votes.iter().filter(|(_, voted_size)| **voted_size >= size).map(|(name, _)| name.as_str()).collect();
     policy.is_quorum(&witnesses)

@@ -30,7 +30,7 @@ struct AttachmentRelease {
 }
 
 impl AttachmentRelease {
-    fn permission_for(&self, hub: &HubId) -> FetchPermission {
+    fn fetch_permission_for_hub(&self, hub: &HubId) -> FetchPermission {
         if self.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {
             FetchPermission::NotGiven
         } else if self.live_views == 0 {
@@ -92,10 +92,13 @@ impl AttachmentRecords {
     }
 
     /// Returns the release recorded so far that best justifies serving `object` to `hub`.
-    pub(crate) fn find_justification(&self, object: ObjectUuid, hub: &HubId) -> Option<FetchJustification> {
+    pub(crate) fn find_release_justifying_fetch(&self, object: ObjectUuid, hub: &HubId) -> Option<FetchJustification> {
         self.releases
             .range((object, 0)..=(object, u64::MAX))
-            .map(|((_, leaf), release)| FetchJustification { permission: release.permission_for(hub), release: *leaf })
+            .map(|((_, leaf), release)| FetchJustification {
+                permission: release.fetch_permission_for_hub(hub),
+                release: *leaf,
+            })
             .max()
     }
 }

@@ -86,11 +86,11 @@ impl<'s> Bundle<'s> {
             } else {
                 // Links are not followed, so a file below one only seems to be missing. That gets an error of its
                 // own.
-                check_no_linked_parent(path, &present_paths)?;
+                check_no_symlinked_parent(path, &present_paths)?;
                 missing.push(path.clone());
             }
         }
-        check_none_missing(&missing)?;
+        check_no_files_missing(&missing)?;
 
         // A bundle file that the manifest omits would escape the audit.
         match present_paths.iter().find(|path| bundle.is_omitted_from_manifest(path)) {
@@ -132,7 +132,11 @@ impl<'s> Bundle<'s> {
     }
 
     /// Reads a file that the manifest does not list, and that is therefore unauthenticated. `None` if it does not exist.
-    pub(crate) fn read_unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError> {
+    pub(crate) fn read_file_outside_manifest(
+        &self,
+        path: &str,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, SourceError> {
         match self.source.read(path, bytes_max) {
             Err(SourceError::Io { kind: std::io::ErrorKind::NotFound, .. }) => Ok(None),
             content => content.map(Some),
@@ -191,7 +195,7 @@ impl<'s> Bundle<'s> {
 }
 
 /// Fails if a parent of `path` is a symbolic link. Such a directory is listed as one entry, without its files.
-fn check_no_linked_parent(path: &str, present_paths: &BTreeSet<String>) -> Result<(), SourceError> {
+fn check_no_symlinked_parent(path: &str, present_paths: &BTreeSet<String>) -> Result<(), SourceError> {
     let mut parents = path.match_indices('/').filter_map(|(slash, _)| path.get(..slash));
     match parents.find(|parent| present_paths.contains(*parent)) {
         Some(link) => Err(SourceError::NotPlain(link.to_owned())),
@@ -200,7 +204,7 @@ fn check_no_linked_parent(path: &str, present_paths: &BTreeSet<String>) -> Resul
 }
 
 /// Turns a list of missing files into an error that names the first.
-fn check_none_missing(missing: &[String]) -> Result<(), BundleReadError> {
+fn check_no_files_missing(missing: &[String]) -> Result<(), BundleReadError> {
     match missing {
         [] => Ok(()),
         [only] => Err(BundleReadError::Missing(only.clone())),

@@ -29,7 +29,7 @@ use self::questions::{CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, R
 use self::replay::ReplayArgs;
 use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
 use self::static_log::VerifyTilesArgs;
-use self::streams::{print, read_limited};
+use self::streams::{print, read_file_with_size_limit};
 use self::timestamps::TimestampsArgs;
 use self::watch::WatchArgs;
 use crate::locate::open_bundle_source;
@@ -199,7 +199,7 @@ impl LogKeysArgs {
 impl EvidenceVerifyArgs {
     fn verify_and_print_evidence(self, json: bool) -> Result<u8> {
         let chain = self.rosters.load_verified_roster_chain()?;
-        let bytes = read_limited(&self.file, SHARE_BYTES_MAX)?;
+        let bytes = read_file_with_size_limit(&self.file, SHARE_BYTES_MAX)?;
         let report = evidence::verify(&bytes, &chain);
         if let Some(kind) = FileKind::detect(&bytes)
             && !report.proven

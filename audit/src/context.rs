@@ -41,7 +41,7 @@ pub(crate) struct ReplayContext<'a> {
 
 impl ReplayContext<'_> {
     /// Whether this log's private records are audited, so that a missing one affects the verdict.
-    pub(crate) fn is_audited(&self, log: &LogId) -> bool {
+    pub(crate) fn audits_private_records_of_log(&self, log: &LogId) -> bool {
         !self.public_only && self.scope.contains(log)
     }
 }

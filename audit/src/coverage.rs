@@ -19,7 +19,7 @@ use crate::verdict::Verdict;
 /// Checks that the auditor was given all of each log under audit, since a hub could hide an entry by cutting its
 /// export (bundle) short. Each gap is added to `findings`. `replicas` has the copies of each log from all bundles,
 /// and `replays` the result of verifying each log.
-pub(crate) fn check_coverage(
+pub(crate) fn report_log_coverage_gaps(
     cx: &ReplayContext<'_>,
     replicas: &Replicas<'_>,
     replays: &mut ReplaysByLog,
@@ -114,7 +114,7 @@ fn describe_missing_own_bundle(replay: &LogReplay) -> String {
 /// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
 fn describe_leaves_beyond_bundle(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
-    let LaterLeaves { counts_by_kind, earliest } = count_later_leaves(cx, replay, longest)?;
+    let LaterLeaves { counts_by_kind, earliest } = count_leaves_beyond_replay(cx, replay, longest)?;
     if counts_by_kind.is_empty() {
         return None;
     }
@@ -136,7 +136,11 @@ struct LaterLeaves {
 }
 
 /// Counts the leaves that `longest` has and `replay` lacks. `None` on a read error, which that replica's replay reports.
-fn count_later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<LaterLeaves> {
+fn count_leaves_beyond_replay(
+    cx: &ReplayContext<'_>,
+    replay: &LogReplay,
+    longest: &Replica<'_>,
+) -> Option<LaterLeaves> {
     let end = replay.listed.size.0;
     let paths = LogPaths(replay.listed.log);
 

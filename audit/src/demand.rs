@@ -101,14 +101,14 @@ impl WitnessPolicy {
 
     /// Whether these witnesses form a quorum.
     pub fn is_quorum(&self, witnesses: &BTreeSet<&str>) -> bool {
-        self.quorum.as_deref().is_none_or(|name| self.has_witnessed(name, witnesses))
+        self.quorum.as_deref().is_none_or(|name| self.is_witness_or_group_satisfied(name, witnesses))
     }
 
-    fn has_witnessed(&self, name: &str, witnesses: &BTreeSet<&str>) -> bool {
+    fn is_witness_or_group_satisfied(&self, name: &str, witnesses: &BTreeSet<&str>) -> bool {
         match self.groups.get(name) {
             // The recursion terminates, because a group can refer only to earlier definitions.
             Some((needed, members)) => {
-                members.iter().filter(|member| self.has_witnessed(member, witnesses)).count() >= *needed
+                members.iter().filter(|member| self.is_witness_or_group_satisfied(member, witnesses)).count() >= *needed
             }
             None => witnesses.contains(name),
         }
@@ -167,7 +167,7 @@ impl WitnessPolicyParser {
         if self.quorum.is_some() {
             return Err("duplicate quorum line");
         }
-        if name != NOBODY && !self.is_known(name) {
+        if name != NOBODY && !self.is_defined_witness_or_group(name) {
             return Err("unknown name");
         }
         self.quorum = Some(name.to_owned());
@@ -179,7 +179,7 @@ impl WitnessPolicyParser {
         let needed = parse_threshold(threshold, members.len())?;
 
         for member in members {
-            if !self.is_known(member) {
+            if !self.is_defined_witness_or_group(member) {
                 return Err("unknown name");
             }
             // Allow each member in only one group, so that no witness is counted twice.
@@ -193,12 +193,16 @@ impl WitnessPolicyParser {
         Ok(())
     }
 
-    fn is_known(&self, name: &str) -> bool {
+    fn is_defined_witness_or_group(&self, name: &str) -> bool {
         self.witnesses.contains_key(name) || self.groups.contains_key(name)
     }
 
     fn check_name_unused(&self, name: &str) -> Result<(), &'static str> {
-        if name == NOBODY || self.is_known(name) { Err("the name is reserved or already defined") } else { Ok(()) }
+        if name == NOBODY || self.is_defined_witness_or_group(name) {
+            Err("the name is reserved or already defined")
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -101,7 +101,7 @@ impl DisposalTracker {
 
         // A contradiction, such as declaring everything destroyed after keeping a copy, is reported only if all
         // statements are at hand.
-        if !has_gaps && let Some(message) = describe_contradiction(declared, kept) {
+        if !has_gaps && let Some(message) = describe_destruction_claim_mismatch(declared, kept) {
             faults.push((Verdict::Invalid, message));
         }
 
@@ -110,7 +110,7 @@ impl DisposalTracker {
 }
 
 /// Describes how the declaration contradicts the number of objects that the hub has `kept`, if it does.
-fn describe_contradiction(declared: DestructionStatus, kept: u64) -> Option<String> {
+fn describe_destruction_claim_mismatch(declared: DestructionStatus, kept: u64) -> Option<String> {
     let declares_kept = declared == DestructionStatus::SomeKept;
     if declares_kept == (kept > 0) {
         return None;

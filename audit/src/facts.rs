@@ -160,7 +160,7 @@ impl RetainedLogRecords {
         let audit = table.audit;
         // Work out how much each recipient got. Views are the filtered copies that were sent: without any,
         // the release reached nobody, whatever its decisions permit.
-        let portions = if share.views == 0 { Vec::new() } else { self.build_portions(audit) };
+        let portions = if share.views == 0 { Vec::new() } else { self.build_portions_per_recipient_group(audit) };
 
         // Many releases name the same recipients, so equal sets share one allocation.
         let named = intern_hub_set(&mut self.hub_sets, audit.named.clone());
@@ -186,7 +186,7 @@ impl RetainedLogRecords {
     }
 
     /// Returns one portion for each group of hubs that get the same part of the object.
-    fn build_portions(&mut self, audit: &ReleaseAudit) -> Vec<ReleasedPortion> {
+    fn build_portions_per_recipient_group(&mut self, audit: &ReleaseAudit) -> Vec<ReleasedPortion> {
         let mut portions = Vec::new();
         for (classes, hubs) in audit.groups_of_recipients() {
             let labels = classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp);

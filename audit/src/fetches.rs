@@ -31,7 +31,11 @@ pub(crate) fn check_and_record_fetches(
             else {
                 continue;
             };
-            results.journeys.add_step_for_leaf(&release_log, release, build_journey_step(owner, fetch, &names));
+            results.journeys.add_step_for_leaf(
+                &release_log,
+                release,
+                build_download_journey_step(owner, fetch, &names),
+            );
 
             // Queries may use only log entries that the hub has validly signed.
             if fetch.leaf < replay.records.signed_size {
@@ -56,7 +60,7 @@ fn check_fetch_and_find_release(
     names: &HubNameTable,
     results: &mut ReplayAccumulator,
 ) -> Option<(LogId, u64)> {
-    let justification = find_best_justification(replay, fetch, replays);
+    let justification = find_fetch_justification_across_logs(replay, fetch, replays);
     let permission = justification.map(|(best, _)| best.permission);
 
     if let Some((verdict, fault)) = find_fetch_fault(replay, fetch, permission) {
@@ -68,7 +72,7 @@ fn check_fetch_and_find_release(
 }
 
 /// Describes a download for the object's history in the report.
-fn build_journey_step(owner: &LogOwner, fetch: &FetchRecord, names: &HubNameTable) -> JourneyStep {
+fn build_download_journey_step(owner: &LogOwner, fetch: &FetchRecord, names: &HubNameTable) -> JourneyStep {
     let hub = names.domain(&fetch.hub);
     let what = format!("content served to {hub}");
     JourneyStep { by: owner.domain.clone(), index: fetch.leaf, time: fetch.time, what }
@@ -81,7 +85,7 @@ fn build_served_event(owner: &LogOwner, fetch: &FetchRecord, release: u64) -> Le
 }
 
 /// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.
-fn find_best_justification(
+fn find_fetch_justification_across_logs(
     replay: &LogReplay,
     fetch: &FetchRecord,
     replays: &ReplaysByLog,
@@ -91,7 +95,7 @@ fn find_best_justification(
         hub(other) == hub(replay) && other.listed.origin.generation() < replay.listed.origin.generation()
     });
     let earlier = earlier.filter_map(|other| {
-        Some((other.records.attachments.find_justification(fetch.object, &fetch.hub)?, other.listed.log))
+        Some((other.records.attachments.find_release_justifying_fetch(fetch.object, &fetch.hub)?, other.listed.log))
     });
     earlier.chain(fetch.justification.map(|ground| (ground, replay.listed.log))).max()
 }

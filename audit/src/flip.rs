@@ -80,7 +80,7 @@ pub fn flip_test(
     }
 
     // The verdict to compare with. This fails if the bundle is already invalid, or if the two runs disagree.
-    let untouched = replay_baseline(&memory, replay)?;
+    let untouched = replay_and_check_unaltered_bundle(&memory, replay)?;
 
     // Flip one bit at a time. A flip that leaves the verdict unchanged went unnoticed.
     let mut verdicts = BTreeMap::new();
@@ -102,7 +102,7 @@ pub fn flip_test(
 }
 
 /// Replays the untouched bundle. A changed verdict means something only if this one can get worse, and is reproducible.
-fn replay_baseline(
+fn replay_and_check_unaltered_bundle(
     memory: &InMemoryBundle,
     replay: &mut dyn FnMut(&dyn BundleSource) -> Report,
 ) -> Result<Report, FlipError> {
@@ -128,7 +128,7 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
     let total_bytes: u64 = files.iter().map(|(_, len)| len).sum();
     let target = plan.flips.min(total_bytes * 4);
     while (flips.len() as u64) < target {
-        flips.extend(choose_bit_anywhere(&files, total_bytes, &mut random));
+        flips.extend(choose_random_bit_in_bundle(&files, total_bytes, &mut random));
     }
 
     flips
@@ -138,11 +138,11 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
 fn choose_flips_in_each_file(files: &[(&str, u64)], per_file: u64, random: &mut SplitMix) -> BTreeSet<BitFlip> {
     let mut flips = BTreeSet::new();
     for (path, len) in files {
-        flips.insert(choose_bit(path, 0, random));
-        flips.insert(choose_bit(path, len - 1, random));
+        flips.insert(choose_random_bit_in_byte(path, 0, random));
+        flips.insert(choose_random_bit_in_byte(path, len - 1, random));
         for _ in 0..per_file {
             let offset = random.next() % len;
-            flips.insert(choose_bit(path, offset, random));
+            flips.insert(choose_random_bit_in_byte(path, offset, random));
         }
     }
     flips
@@ -161,18 +161,18 @@ fn list_target_files(memory: &InMemoryBundle, plan: FlipTestPlan) -> Vec<(&str, 
 }
 
 /// Picks a byte of the whole bundle, and a bit of it in the file that contains it.
-fn choose_bit_anywhere(files: &[(&str, u64)], total_bytes: u64, random: &mut SplitMix) -> Option<BitFlip> {
+fn choose_random_bit_in_bundle(files: &[(&str, u64)], total_bytes: u64, random: &mut SplitMix) -> Option<BitFlip> {
     let mut offset = random.next() % total_bytes;
     for (path, len) in files {
         if offset < *len {
-            return Some(choose_bit(path, offset, random));
+            return Some(choose_random_bit_in_byte(path, offset, random));
         }
         offset -= len;
     }
     None
 }
 
-fn choose_bit(path: &str, offset: u64, random: &mut SplitMix) -> BitFlip {
+fn choose_random_bit_in_byte(path: &str, offset: u64, random: &mut SplitMix) -> BitFlip {
     BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 }
 }
 

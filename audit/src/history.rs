@@ -144,7 +144,7 @@ impl AuditHistory {
     }
 
     /// The state of a copy about which the hub logged nothing: `meaning` if its records are complete past `time`, else `Unknown`.
-    fn infer_state_without_statement(&self, hub: &HubId, time: u64, meaning: CopyState) -> CopyState {
+    fn assume_state_if_records_complete(&self, hub: &HubId, time: u64, meaning: CopyState) -> CopyState {
         if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { CopyState::Unknown }
     }
 
@@ -215,7 +215,7 @@ impl AuditHistory {
         if let Some((time, _)) = copy.withdrawn
             && matches!(copy.state, CopyState::Received | CopyState::Held)
         {
-            copy.state = self.infer_state_without_statement(&copy.hub, time, CopyState::Unanswered);
+            copy.state = self.assume_state_if_records_complete(&copy.hub, time, CopyState::Unanswered);
         }
     }
 
@@ -232,7 +232,7 @@ impl AuditHistory {
             stopped: None,
             destroyed: None,
             kept_on: None,
-            state: self.infer_state_without_statement(&hub, release.time, CopyState::NoReceipt),
+            state: self.assume_state_if_records_complete(&hub, release.time, CopyState::NoReceipt),
         }
     }
 
@@ -247,7 +247,7 @@ impl AuditHistory {
         view: u64,
         tlp: Tlp,
     ) {
-        for event in log.list_effective_view_events(view) {
+        for event in log.list_view_events_preferring_withdrawal(view) {
             match event.kind {
                 LeafEventKind::Withdrawn(reason, _) => {
                     // The sender took the view back, which affects everyone to whom it was addressed.
@@ -296,7 +296,7 @@ fn is_supersession(event: &LeafEvent) -> bool {
 impl LogHistory {
     /// Returns a view's events, without supersessions if it was also withdrawn: they ask for no destruction, so a
     /// withdrawal's delay must not count from them.
-    fn list_effective_view_events(&self, view: u64) -> impl Iterator<Item = &LeafEvent> {
+    fn list_view_events_preferring_withdrawal(&self, view: u64) -> impl Iterator<Item = &LeafEvent> {
         let is_withdrawn = self
             .events_for_leaf(view)
             .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));

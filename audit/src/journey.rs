@@ -69,7 +69,7 @@ impl JourneyIndex {
     }
 
     /// Removes the object's journey if its only step is the RELEASE. Returns whether the object now has no journey.
-    pub(crate) fn remove_if_only_released(&mut self, key: &ObjectKey) -> bool {
+    pub(crate) fn remove_release_only_journey(&mut self, key: &ObjectKey) -> bool {
         match self.by_object.get(key).map(|journey| journey.steps.as_slice()) {
             Some([release]) => {
                 self.by_leaf.remove(&(key.0, release.index));

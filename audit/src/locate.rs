@@ -72,14 +72,14 @@ impl AuditUsageError {
 
 /// Opens the bundle directory or tar archive at `path`. For anything else, the error says what to do instead.
 pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
-    let metadata = std::fs::metadata(path).map_err(|error| convert_io_error(path, &error))?;
+    let metadata = std::fs::metadata(path).map_err(|error| convert_io_to_usage_error(path, &error))?;
 
     if metadata.is_dir() {
         return open_directory(path);
     }
 
     if metadata.is_file() {
-        let header = read_first_block(path).map_err(|error| convert_io_error(path, &error))?;
+        let header = read_first_block(path).map_err(|error| convert_io_to_usage_error(path, &error))?;
         let is_tar = has_magic(&header, TAR);
 
         // A tar file starts with a file name, which may look like another format's magic bytes.
@@ -102,7 +102,7 @@ fn open_directory(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError>
             let cause = format!("is not a bundle: it has no {MANIFEST_PATH}");
             Err(AuditUsageError::new(path, cause, suggest_bundle_path(path)))
         }
-        Err(error) => Err(convert_io_error(path, &error)),
+        Err(error) => Err(convert_io_to_usage_error(path, &error)),
     }
 }
 
@@ -116,7 +116,7 @@ fn has_magic(header: &[u8], (offset, magic): (usize, &[u8])) -> bool {
     header.get(offset..).is_some_and(|rest| rest.starts_with(magic))
 }
 
-fn convert_io_error(path: &Path, error: &std::io::Error) -> AuditUsageError {
+fn convert_io_to_usage_error(path: &Path, error: &std::io::Error) -> AuditUsageError {
     match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => AuditUsageError::new(
             path,

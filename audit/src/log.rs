@@ -166,7 +166,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         // Take each entry both decoded, for checking, and as raw bytes, for hashing.
         for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
             self.tree.append_leaf_and_verify_tiles(raw)?;
-            self.verify_reached_checkpoints(checkpoints)?;
+            self.verify_checkpoints_at_current_size(checkpoints)?;
 
             // `position` counts within this file, and `index` within the whole log.
             let index = number * TILE_WIDTH + u64::from(position);
@@ -182,7 +182,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     }
 
     /// Verifies the next checkpoints, as far as they sign the tree at its current size.
-    fn verify_reached_checkpoints(
+    fn verify_checkpoints_at_current_size(
         &mut self,
         checkpoints: &mut Peekable<impl Iterator<Item = String>>,
     ) -> Result<(), LogReplayError> {

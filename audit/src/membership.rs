@@ -42,7 +42,7 @@ pub(crate) fn verify_rosters(
         }
 
         // Verify this roster and append it. One bad roster discredits the whole chain.
-        match extend_chain(bundle, path, consortium, chain.take()) {
+        match verify_and_append_roster(bundle, path, consortium, chain.take()) {
             Ok(longer) => chain = Some(longer),
             Err(reason) => {
                 findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}"));
@@ -78,7 +78,7 @@ pub(crate) fn verify_rosters_or_fail(bundle: &Bundle<'_>, consortium: &Consortiu
 }
 
 /// Verifies the roster file at `path` and appends it to `chain`. Without a chain, it must be the founding roster.
-fn extend_chain(
+fn verify_and_append_roster(
     bundle: &Bundle<'_>,
     path: &str,
     consortium: &ConsortiumId,

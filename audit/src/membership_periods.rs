@@ -47,7 +47,7 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
         if lists_root {
             listings.push(build_root_ca_listing(roster));
         }
-        start_and_end_periods(&mut periods, &mut ongoing, listings, roster);
+        update_membership_periods_from_roster(&mut periods, &mut ongoing, listings, roster);
     }
 
     // The sort is stable, so each member's periods stay in order of time.
@@ -60,7 +60,7 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
 /// Advances the timeline of who was a member when, by one version of the member list (`roster`), whose entries are
 /// `listings`. `ongoing` maps each entry that is still current to its index in `periods`. An entry includes the
 /// status, so suspending a hub ends its "active" period and starts a "suspended" one.
-fn start_and_end_periods(
+fn update_membership_periods_from_roster(
     periods: &mut Vec<MembershipPeriod>,
     ongoing: &mut BTreeMap<MemberListing, usize>,
     listings: Vec<MemberListing>,

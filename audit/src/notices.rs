@@ -17,7 +17,7 @@ pub(crate) enum Notice {
 }
 
 /// The notices that overlap the audited period: silences by log and time, then rosters by version.
-pub(crate) fn collect_notices(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
+pub(crate) fn collect_silence_and_expiry_notices(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
     let mut logs: Vec<&LogReplay> = replays.values().filter(|log| cx.scope.contains(&log.listed.log)).collect();
     logs.sort_by_key(|log| log.listed.origin.to_string());
 
@@ -71,14 +71,20 @@ impl fmt::Display for Notice {
                 )
             }
             Self::ExpiredRoster { version, from, until, releases } => {
-                write_expired_roster(f, *version, *from, *until, *releases)
+                write_expired_roster_notice(f, *version, *from, *until, *releases)
             }
         }
     }
 }
 
 /// Writes how long a roster was used after its expiry, and how to list the releases of that time.
-fn write_expired_roster(f: &mut fmt::Formatter<'_>, version: u64, from: u64, until: u64, releases: u64) -> fmt::Result {
+fn write_expired_roster_notice(
+    f: &mut fmt::Formatter<'_>,
+    version: u64,
+    from: u64,
+    until: u64,
+    releases: u64,
+) -> fmt::Result {
     let start = format_rfc3339(from);
     let end = format_rfc3339(until);
     let length = format_duration(until - from);

@@ -107,7 +107,7 @@ impl PartnerAgreements {
     ) -> Result<&Partner, &'static str> {
         // Narrow the entries down one condition at a time, so that the error names the one that failed.
         let mut candidates = Vec::new();
-        for (roster, partners) in self.candidate_rosters(transfer) {
+        for (roster, partners) in self.list_rosters_possibly_in_force(transfer) {
             if let Some(partner) = partners.find_by_consortium(consortium) {
                 candidates.push((roster, partner));
             }
@@ -136,12 +136,15 @@ impl PartnerAgreements {
 
     /// Whether the hub has the role that this link type (bridge or air gap) requires, in any roster that it may have used.
     pub(crate) fn has_role_for_link(&self, transfer: &TransferContext, link: PartnerLinkKind) -> bool {
-        self.candidate_rosters(transfer)
+        self.list_rosters_possibly_in_force(transfer)
             .any(|(roster, _)| roster.hub(&transfer.hub).is_some_and(|hub| PartnerLinkKind::for_hub(hub) == link))
     }
 
     /// The rosters that the hub may have used: the version that it had logged, and any issued since.
-    fn candidate_rosters(&self, transfer: &TransferContext) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
+    fn list_rosters_possibly_in_force(
+        &self,
+        transfer: &TransferContext,
+    ) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
         let known = transfer.known_roster;
         let latest = transfer.time.saturating_add(GRACE_SECONDS);
         self.versions.iter().filter(move |(roster, _)| {
@@ -155,6 +158,7 @@ fn read_partner_chain(
     path: &str,
     consortium: &ConsortiumId,
 ) -> Result<Option<RosterChain>, String> {
-    let bytes = bundle.read_unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| format_error(&error))?;
+    let bytes =
+        bundle.read_file_outside_manifest(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| format_error(&error))?;
     bytes.map(|bytes| chain_of_file(&bytes, consortium)).transpose()
 }

@@ -84,8 +84,8 @@ pub(crate) fn evaluate_release(
     };
 
     // First check the inputs of the decisions, as far as the log and the roster can confirm them.
-    let mut faults = compare_with_leaf(&table, &share, leaf);
-    faults.extend(compare_with_roster(&table, &share, origin, chain));
+    let mut faults = find_table_and_leaf_mismatches(&table, &share, leaf);
+    faults.extend(find_table_and_roster_mismatches(&table, &share, origin, chain));
     if let Err(error) = table.check_approval() {
         faults.push((Verdict::Invalid, error.to_string()));
     }
@@ -120,7 +120,7 @@ fn verify_and_decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<Release
 }
 
 /// Checks the decision inputs against the RELEASE record and its leaf.
-fn compare_with_leaf(table: &ReleaseAudit, share: &ReleaseShare, leaf: &Leaf) -> Vec<(Verdict, String)> {
+fn find_table_and_leaf_mismatches(table: &ReleaseAudit, share: &ReleaseShare, leaf: &Leaf) -> Vec<(Verdict, String)> {
     let mut faults = Vec::new();
     if table.object != share.uuid || table.version != share.version || table.bundles != share.bundles {
         let message = "the RELEASE and its decision table differ in object, version or policy".to_owned();
@@ -182,7 +182,7 @@ fn format_approval(table: &ReleaseAudit) -> String {
 }
 
 /// Checks the decision inputs against the roster. Group memberships are encrypted there, so they cannot be checked.
-fn compare_with_roster(
+fn find_table_and_roster_mismatches(
     table: &ReleaseAudit,
     share: &ReleaseShare,
     origin: Option<&HubId>,
@@ -198,12 +198,12 @@ fn compare_with_roster(
     if table.approval.as_ref().is_some_and(|approval| chain.by_digest(&approval.roster).is_none()) {
         faults.push((Verdict::Invalid, "approved under a roster that is not the consortium's".to_owned()));
     }
-    faults.extend(compare_hubs_with_roster(table, origin, roster));
+    faults.extend(find_sender_and_recipient_faults(table, origin, roster));
     faults
 }
 
 /// Finds a hub, other than the sender, without a decision. If the sender is unknown, one such hub is tolerated.
-fn find_undecided_hub<'r>(
+fn find_hub_without_sharing_decision<'r>(
     table: &ReleaseAudit,
     origin: Option<&HubId>,
     roster: &'r VerifiedRoster,
@@ -218,7 +218,7 @@ fn find_undecided_hub<'r>(
 /// wrote `table` itself, so it is compared with `roster`, the signed list of members. For example, a false country
 /// for a recipient could get around a rule that limits data to certain countries. Returns one fault for each
 /// mismatch.
-fn compare_hubs_with_roster(
+fn find_sender_and_recipient_faults(
     table: &ReleaseAudit,
     origin: Option<&HubId>,
     roster: &VerifiedRoster,
@@ -241,7 +241,7 @@ fn find_sender_faults(table: &ReleaseAudit, origin: Option<&HubId>, roster: &Ver
     if origin.is_some() && sender.is_none() {
         faults.push("decided by a hub that its roster does not list".to_owned());
     }
-    if let Some(hub) = find_undecided_hub(table, origin, roster) {
+    if let Some(hub) = find_hub_without_sharing_decision(table, origin, roster) {
         faults.push(format!("hub {} is in the roster but not in the decision table", hub.id));
     }
     if sender.is_some_and(|sender| sender.country != table.situation.own_country) {

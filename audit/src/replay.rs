@@ -8,7 +8,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
 
 use crate::alerts::AlertReport;
-use crate::anchor::{find_confirmed_time, tally_confirmations};
+use crate::anchor::{find_confirmed_time, tally_log_confirmations};
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
@@ -178,7 +178,7 @@ impl<'s> ConsortiumBundles<'s> {
     }
 
     /// Replays a partner's bundles for the same period. The auditor's choice of hubs and witnesses does not apply to partners.
-    fn replay_as_partner(self, request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> ReplayOutput {
+    fn replay_partner_bundles(self, request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> ReplayOutput {
         let demand = match request.demand {
             ConfirmationRequirement::Fraction(fraction) => ConfirmationRequirement::Fraction(fraction),
             ConfirmationRequirement::Policy(_) => ConfirmationRequirement::Fraction(QuorumFraction::Majority),
@@ -213,7 +213,7 @@ impl<'s> ConsortiumBundles<'s> {
         let mut results = PartnerResults::new();
         for side in partners {
             let id = side.consortium;
-            let ReplayOutput { report, history } = side.replay_as_partner(request, options);
+            let ReplayOutput { report, history } = side.replay_partner_bundles(request, options);
             if report.verdict() > Verdict::Witnessed {
                 let name = self.agreements.partner_name(&id);
                 let cause = describe_verdict_cause(&report);
@@ -276,7 +276,7 @@ fn replay_consortium(
         transfer_checks::collect_and_check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
 
     // Nothing may be missing that signed data proves to exist.
-    coverage::check_coverage(&cx, &replicas, &mut replays, &mut accumulator.findings);
+    coverage::report_log_coverage_gaps(&cx, &replicas, &mut replays, &mut accumulator.findings);
 
     let parts = ReportParts {
         logs: build_log_reports(&cx, request, &replicas, &replays, &accumulator.findings),
@@ -324,7 +324,7 @@ fn summarise_consortium(cx: &ReplayContext<'_>, bundles: &[Bundle<'_>], replays:
             .collect(),
         rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
         alerts: build_alert_report(cx, replays),
-        notices: notices::collect_notices(cx, replays),
+        notices: notices::collect_silence_and_expiry_notices(cx, replays),
         titles: ObjectTitles::from_bundles(bundles),
         ..ReportParts::default()
     }
@@ -348,7 +348,7 @@ fn build_log_reports(
             continue;
         };
 
-        let tally = tally_confirmations(replay, replays, cx.chain.as_ref(), &request.demand);
+        let tally = tally_log_confirmations(replay, replays, cx.chain.as_ref(), &request.demand);
         let until = find_confirmed_time(primary, tally.confirmed_size);
         reports.push(LogReport::from_replay(replay, in_scope, tally, until, worst));
     }

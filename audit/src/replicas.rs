@@ -24,7 +24,7 @@ impl<'b> Replica<'b> {
     }
 
     /// Ranks the copy in the log owner's bundle highest, because it has the private records. Other copies rank by size.
-    fn rank(&self) -> (bool, u64) {
+    fn preference_sort_key(&self) -> (bool, u64) {
         (self.listed.own && self.bundle.has_audit_parts(&self.listed.log), self.listed.size.0)
     }
 }
@@ -40,7 +40,8 @@ impl<'b> Replicas<'b> {
                 logs.entry(listed.log).or_default().push(Replica { bundle, listed });
             }
         }
-        logs.values_mut().for_each(|replicas| replicas.sort_by_key(|replica| std::cmp::Reverse(replica.rank())));
+        logs.values_mut()
+            .for_each(|replicas| replicas.sort_by_key(|replica| std::cmp::Reverse(replica.preference_sort_key())));
         Self(logs)
     }
 
@@ -65,7 +66,7 @@ impl<'b> Replicas<'b> {
             let mut merged = replay_replica(cx, primary, accumulator);
 
             for other in others {
-                let replay = replay_secondary(cx, other, accumulator);
+                let replay = replay_replica_keeping_only_findings(cx, other, accumulator);
                 if let (Some(merged), Some(replay)) = (&mut merged, replay) {
                     merge_confirmations(merged, replay);
                 }
@@ -80,7 +81,7 @@ impl<'b> Replicas<'b> {
 }
 
 /// Replays a further copy of a log. Keeps its findings, but not its journeys and statements, which would be duplicates.
-fn replay_secondary<'b>(
+fn replay_replica_keeping_only_findings<'b>(
     cx: &ReplayContext<'b>,
     replica: &Replica<'b>,
     accumulator: &mut ReplayAccumulator,

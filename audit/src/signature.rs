@@ -71,7 +71,7 @@ impl VerifiedBundleSignature {
     }
 
     /// Whether the hub signed that the bundle contains every record in `period` that concerns `hubs`.
-    pub(crate) fn covers_selection(&self, hubs: &[HubId], period: &Period) -> bool {
+    pub(crate) fn covers_hubs_and_period(&self, hubs: &[HubId], period: &Period) -> bool {
         let covers_start = self.since.is_none_or(|since| period.since.is_some_and(|requested| since <= requested.0));
         let covers_end = self.until.is_none_or(|until| period.until.is_some_and(|requested| requested.0 <= until));
         covers_start && covers_end && !hubs.is_empty() && hubs.iter().all(|hub| self.hubs.contains(hub))

@@ -15,7 +15,7 @@ pub(crate) struct SilenceDetector {
 
 impl SilenceDetector {
     /// Takes the next leaf, and returns the start and end of the silence before it, if there is one.
-    pub(crate) fn record_leaf_and_detect_silence(&mut self, leaf: &Leaf) -> Option<(u64, u64)> {
+    pub(crate) fn record_leaf_and_detect_inactivity(&mut self, leaf: &Leaf) -> Option<(u64, u64)> {
         let time = leaf.time.0;
         let before = self.latest.unwrap_or(time);
         // Queued leaves may be out of order. The periodic HEADS leaves are not, so they also undo a date in the future.

@@ -123,7 +123,7 @@ pub fn verify(
 fn list_stamped_sizes(source: &dyn BundleSource) -> Result<BTreeMap<LogId, BTreeSet<TreeSize>>, SourceError> {
     let mut stamped_sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
     for path in source.paths(2 * BUNDLE_FILES_MAX)? {
-        if let Some((log, size)) = cresset_timestamp::parse_path(&path) {
+        if let Some((log, size)) = cresset_timestamp::parse_response_path(&path) {
             stamped_sizes.entry(log).or_default().insert(size);
         }
     }
@@ -165,16 +165,16 @@ fn verify_log_timestamps(
     }
 
     // The log never reached the sizes that remain.
-    log.reject_unreached_sizes(&listed.log, stamped_sizes);
+    log.reject_tokens_beyond_log_end(&listed.log, stamped_sizes);
 
     // Compare the time that each entry claims with the earliest stamp that covers it.
-    log.gaps = find_gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
+    log.gaps = find_timestamp_coverage_gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
     Ok(log)
 }
 
 impl StampedLog {
     /// Rejects the tokens for `sizes` that are beyond the end of the log.
-    fn reject_unreached_sizes(&mut self, log: &LogId, sizes: BTreeSet<TreeSize>) {
+    fn reject_tokens_beyond_log_end(&mut self, log: &LogId, sizes: BTreeSet<TreeSize>) {
         for size in sizes {
             self.rejected.push(RejectedTimestamp {
                 path: cresset_timestamp::response_path(log, size),
@@ -224,7 +224,12 @@ fn verify_token(
 }
 
 /// Finds the runs of log entries that an authority did not stamp `within` that many seconds of their own `times`.
-fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within: u64) -> Vec<TimestampGap> {
+fn find_timestamp_coverage_gaps(
+    times: &[u64],
+    stamps: &[VerifiedTimestamp],
+    exported: u64,
+    within: u64,
+) -> Vec<TimestampGap> {
     // The export time is only a claim, so the newest entry's time is used if later.
     let end = times.iter().copied().fold(exported, u64::max);
     let mut gaps = Vec::<TimestampGap>::new();
@@ -281,7 +286,7 @@ impl TimestampAudit {
 }
 
 fn is_beyond_log_end(token: &RejectedTimestamp, size: u64) -> bool {
-    cresset_timestamp::parse_path(&token.path).is_some_and(|(_, stamped)| stamped.0 > size)
+    cresset_timestamp::parse_response_path(&token.path).is_some_and(|(_, stamped)| stamped.0 > size)
 }
 
 impl fmt::Display for TimestampAudit {
@@ -358,10 +363,16 @@ mod tests {
         let stamps =
             [(2, 1_100), (5, 5_050), (6, 9_000), (7, 6_000)].map(|(size, time)| VerifiedTimestamp { size, time });
         let times = [1_000, 1_050, 2_000, 3_000, 5_000, 5_950, 7_000, 8_000, 9_950];
-        let found: Vec<_> =
-            find_gaps(&times, &stamps, 0, 100).iter().map(|gap| (gap.kind, gap.first, gap.last)).collect();
+        let found: Vec<_> = find_timestamp_coverage_gaps(&times, &stamps, 0, 100)
+            .iter()
+            .map(|gap| (gap.kind, gap.first, gap.last))
+            .collect();
         assert_eq!(found, [(GapKind::Late, 2, 3), (GapKind::Postdated, 6, 6), (GapKind::Unstamped, 7, 7)]);
-        assert_eq!(find_gaps(&times[..2], &stamps[..1], 99_999, 100), []);
-        assert_eq!(find_gaps(&times[..1], &[], 1_000, 100).len(), 1, "a log without any token is a gap at once");
+        assert_eq!(find_timestamp_coverage_gaps(&times[..2], &stamps[..1], 99_999, 100), []);
+        assert_eq!(
+            find_timestamp_coverage_gaps(&times[..1], &[], 1_000, 100).len(),
+            1,
+            "a log without any token is a gap at once"
+        );
     }
 }

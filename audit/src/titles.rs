@@ -30,7 +30,8 @@ impl ObjectTitles {
         let mut titles = Self::default();
         for bundle in bundles {
             let Some(own) = bundle.find_proven_own_log() else { continue };
-            let file = bundle.read_unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
+            let file =
+                bundle.read_file_outside_manifest(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
             match file.and_then(|file| parse_titles(&file.unwrap_or_default())) {
                 Ok(found) => titles.by_log.entry(own.log).or_default().extend(found),
                 Err(reason) => {

@@ -45,7 +45,9 @@ pub(crate) fn collect_and_check_transfers(
 
         // Each of the partner's imports must match one of our exports.
         let own_exports = ExportIndex::from_ledger(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
-        for fault in own_exports.match_imports("this consortium", &mut partner.transfers, cx.public_only) {
+        for fault in
+            own_exports.reconcile_imports_with_exports("this consortium", &mut partner.transfers, cx.public_only)
+        {
             // The partner's log is not part of our report, so the message itself must say where the fault is.
             let place = format!("log {}, leaf {} of partner `{name}`", fault.log, fault.leaf);
             findings.of_bundle(fault.verdict, format!("{place}: {}", fault.message));
@@ -65,7 +67,7 @@ fn check_imports_from_partner(
 ) {
     let exports =
         ExportIndex::from_ledger(&partner.transfers, partner.names.hub_ids(), &partner.complete, cx.consortium);
-    for fault in exports.match_imports(&format!("`{name}`"), ledger, cx.public_only) {
+    for fault in exports.reconcile_imports_with_exports(&format!("`{name}`"), ledger, cx.public_only) {
         findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.message);
     }
 }
@@ -77,7 +79,10 @@ fn move_transfers_into_ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog
         let Some(owner) = &replay.owner else { continue };
         let records = std::mem::take(&mut replay.records.transfers);
         let period = replay.records.selection.period.clone();
-        logs.insert(*log, LogTransfers { hub: owner.hub, is_audited: cx.is_audited(log), period, records });
+        logs.insert(
+            *log,
+            LogTransfers { hub: owner.hub, is_audited: cx.audits_private_records_of_log(log), period, records },
+        );
     }
 
     // Records can name consortia that no roster lists, such as isolated networks.
@@ -188,10 +193,15 @@ impl ExportIndex {
     }
 
     /// Matches each import in `receiving` with an export of this consortium. `name` denotes this consortium in findings.
-    fn match_imports(&self, name: &str, receiving: &mut TransferLedger, public_only: bool) -> Vec<ImportFinding> {
+    fn reconcile_imports_with_exports(
+        &self,
+        name: &str,
+        receiving: &mut TransferLedger,
+        public_only: bool,
+    ) -> Vec<ImportFinding> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
-            let UnjustifiedImports { invalid, unmatched } = self.match_log_imports(importer);
+            let UnjustifiedImports { invalid, unmatched } = self.link_imports_and_collect_unjustified(importer);
             for (leaf, reason) in invalid {
                 let message = format!("it was imported from {name}, but {reason}");
                 faults.push(ImportFinding { verdict: Verdict::Invalid, log: *log, leaf, message });
@@ -210,7 +220,7 @@ impl ExportIndex {
     }
 
     /// Links each of a log's imports from this consortium to the file that carried it, and returns the unjustified ones.
-    fn match_log_imports(&self, importer: &mut LogTransfers) -> UnjustifiedImports {
+    fn link_imports_and_collect_unjustified(&self, importer: &mut LogTransfers) -> UnjustifiedImports {
         let mut unjustified = UnjustifiedImports::default();
         for (identity, import) in &mut importer.records.imports {
             if import.partner != self.consortium {

@@ -62,7 +62,7 @@ impl OpenRelease {
         audit: &PublishAudit,
         kind: LeafKind,
     ) -> Result<Vec<PermittedView>, &'static str> {
-        self.count_view(kind);
+        self.increment_published_view_counts(kind);
 
         if (share.uuid, share.version) != (self.share.uuid, self.share.version) {
             return Err("its RELEASE is for another object");
@@ -101,11 +101,11 @@ impl OpenRelease {
             return None;
         }
 
-        self.count_view(kind);
+        self.increment_published_view_counts(kind);
         Some(permitted)
     }
 
-    pub(crate) fn object(&self) -> (ObjectUuid, ObjectVersion) {
+    pub(crate) fn object_uuid_and_version(&self) -> (ObjectUuid, ObjectVersion) {
         (self.share.uuid, self.share.version)
     }
 
@@ -118,7 +118,7 @@ impl OpenRelease {
         self.share.views.saturating_sub(self.published)
     }
 
-    fn count_view(&mut self, kind: LeafKind) {
+    fn increment_published_view_counts(&mut self, kind: LeafKind) {
         self.published = self.published.saturating_add(1);
         self.direct = self.direct.saturating_add(u32::from(kind == LeafKind::Private));
     }

@@ -251,7 +251,10 @@ impl Config {
         ListSourceConfig::check_all(&self.list).map_err(ConfigError::List)?;
         cresset_siem::validate_names_and_indexes(&self.siem)
             .map_err(|(name, source)| ConfigError::Siem { name, source })?;
-        cresset_transfer::check_imports(&self.transfer_in, self.transfer_out.iter().map(|out| &out.directory))?;
+        cresset_transfer::validate_import_configs(
+            &self.transfer_in,
+            self.transfer_out.iter().map(|out| &out.directory),
+        )?;
 
         if let Some(former) = &self.hub.former_keys
             && former.overlaps(&self.hub.keys)
@@ -315,7 +318,7 @@ impl Config {
         self.timestamps.as_ref().map(TimestampConfig::build_client).transpose().map_err(ConfigError::Timestamps)
     }
 
-    pub(crate) fn check_siem(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate_siem_configs(&self) -> Result<(), ConfigError> {
         self.siem.iter().try_for_each(|siem| {
             cresset_siem::validate_config(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
         })

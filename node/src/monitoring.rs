@@ -42,7 +42,7 @@ pub(crate) fn build_monitoring_router(role: watch::Receiver<ProcessRole>) -> Rou
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(handle_readiness))
-        .route("/metrics", get(handle_scrape))
+        .route("/metrics", get(serve_prometheus_metrics))
         .with_state(role)
 }
 
@@ -62,7 +62,7 @@ async fn handle_readiness(State(role): State<watch::Receiver<ProcessRole>>) -> R
     }
 }
 
-async fn handle_scrape(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
+async fn serve_prometheus_metrics(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     let role = role.borrow().clone();
     let rest = match &role {
         ProcessRole::Changing => return (StatusCode::SERVICE_UNAVAILABLE, format!("{NOT_RUNNING}\n")).into_response(),

@@ -85,7 +85,7 @@ impl ReplicaView {
 
         // Build the same services as the main process has, on storage that refuses writes.
         let backend = StorageBackend::Replica(replica.clone());
-        let accounts = Arc::new(Accounts::open(backend.national_directory(&config.hub))?);
+        let accounts = Arc::new(Accounts::open(backend.gateway_state_directory(&config.hub))?);
         let node = Node::open_read_only(config, backend, keys)?;
         let view = Self {
             features: open_features_without_connectors(config, &node, accounts)?,
@@ -106,7 +106,7 @@ impl ReplicaView {
     /// The folder with the HTTPS certificate and its key.
     pub(crate) fn https_certificate_directory(&self, config: &Config) -> StateDirectory {
         let services = &self.node.services;
-        services.backend.national_directory(&config.hub).with_store(services.store.clone())
+        services.backend.gateway_state_directory(&config.hub).with_store(services.store.clone())
     }
 
     /// The age of the oldest commit that the view may lack; `None` if that is unknown.
@@ -214,7 +214,7 @@ fn open_features_without_connectors(
     node: &Node,
     accounts: Arc<Accounts>,
 ) -> Result<Features, FeatureError> {
-    let folder = node.services.backend.national_directory(&config.hub);
+    let folder = node.services.backend.gateway_state_directory(&config.hub);
     let config = Config {
         csaf: Vec::new(),
         exploited: Vec::new(),

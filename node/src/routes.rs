@@ -24,7 +24,7 @@ pub(crate) fn build_control_router(node: &Node, features: &Features, console: Op
         .all
         .iter()
         .fold(own, |router, feature| router.merge(feature.clone().control_routes()))
-        .merge(Router::new().route("/v1/console/link", post(handle_sign_in_link)).with_state(console))
+        .merge(Router::new().route("/v1/console/link", post(issue_console_sign_in_link)).with_state(console))
         .fallback(|| async { ApiError::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {
             new_api_error(ErrorCode::Refused, 405, "this route does not support this method")
@@ -33,7 +33,7 @@ pub(crate) fn build_control_router(node: &Node, features: &Features, console: Op
         .layer(Extension(control.plans.clone()))
 }
 
-async fn handle_sign_in_link(
+async fn issue_console_sign_in_link(
     State(console): State<Option<Arc<Console>>>,
     caller: Caller,
     body: Body,

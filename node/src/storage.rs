@@ -35,8 +35,8 @@ pub(crate) fn configure_postgres(config: &HubConfig) -> Result<Postgres, Storage
 /// The databases if the hub runs on them, `None` if it runs on this disk. Refuses a data directory that contradicts the setting.
 pub(crate) fn configure_postgres_if_selected(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
     match config.storage.backend {
-        BackendKind::Embedded if files::marker_path(config).exists() => {
-            Err(StorageError::Migrated(files::marker_path(config)))
+        BackendKind::Embedded if files::migration_marker_path(config).exists() => {
+            Err(StorageError::Migrated(files::migration_marker_path(config)))
         }
         BackendKind::Embedded => Ok(None),
         BackendKind::Postgres if files::has_embedded_hub(config) => Err(StorageError::NotMigrated),
@@ -86,7 +86,7 @@ pub(crate) fn check_and_describe_databases(config: &HubConfig) -> Result<Vec<Str
     Ok(postgres.check()?.into_iter().map(describe).collect())
 }
 
-pub(crate) fn require_embedded(config: &HubConfig, what: &'static str) -> Result<(), StorageError> {
+pub(crate) fn require_embedded_backend(config: &HubConfig, what: &'static str) -> Result<(), StorageError> {
     match config.storage.backend {
         BackendKind::Embedded => Ok(()),
         BackendKind::Postgres => Err(PostgresError::EmbeddedOnly { what }.into()),

@@ -63,7 +63,7 @@ enum RevocationReasonArgument {
 }
 
 /// Adds the certificates named by `--revoke` to the revoked ones, and signs and writes the next revocation list.
-pub(crate) fn revoke_and_issue_list(arguments: &CrlArguments) -> Result<CommandReport> {
+pub(crate) fn revoke_certificates_and_issue_crl(arguments: &CrlArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let path = arguments.authority.ceremony.join(FILE);
@@ -225,7 +225,7 @@ fn resolve_and_register_serials(
     }
 
     if Path::new(text).is_file() {
-        return Ok(vec![register_certificate_file(Path::new(text), roster, authority)?]);
+        return Ok(vec![register_certificate_and_return_serial(Path::new(text), roster, authority)?]);
     }
 
     let digits: String = text.chars().filter(|character| *character != ':').collect();
@@ -239,7 +239,11 @@ fn resolve_and_register_serials(
 }
 
 /// Returns the serial number of a certificate file, and adds the certificate to the register if its key belongs to a hub.
-fn register_certificate_file(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>> {
+fn register_certificate_and_return_serial(
+    path: &Path,
+    roster: &VerifiedRoster,
+    authority: &IssuingAuthority,
+) -> Result<Vec<u8>> {
     let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
     verify_issuer_and_validity(&certificate, authority.certificate(), clock::now())?;
     if let Some(hub) = roster.hub_by_spki(&p384_spki_digest(&public_key(&certificate)?)) {

@@ -23,7 +23,7 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair> {
         let pair = EncryptionKeyPair::generate()?;
         let wrapped = holder.get_or_open_key_store()?.wrap(
             &wrap,
-            &wrapping_context(holder.role()?),
+            &key_wrap_associated_data(holder.role()?),
             pair.to_secret_bytes().as_slice(),
         )?;
         files::write_secret(&holder.directory.join(FILE), &wrapped)?;
@@ -33,11 +33,14 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair> {
 
 pub(crate) fn load_key_pair(holder: &Keyholder) -> Result<EncryptionKeyPair> {
     let wrapped = files::read(&holder.directory.join(FILE), WRAPPED_BYTES_MAX)?;
-    let secret =
-        holder.get_or_open_key_store()?.unwrap(&KeyName::new(WRAP)?, &wrapping_context(holder.role()?), &wrapped)?;
+    let secret = holder.get_or_open_key_store()?.unwrap(
+        &KeyName::new(WRAP)?,
+        &key_wrap_associated_data(holder.role()?),
+        &wrapped,
+    )?;
     Ok(EncryptionKeyPair::from_secret_bytes(&secret)?)
 }
 
-fn wrapping_context(role: &str) -> Vec<u8> {
+fn key_wrap_associated_data(role: &str) -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"holder ", role.as_bytes()])
 }

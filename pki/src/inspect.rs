@@ -31,7 +31,7 @@ use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
 use crate::error::{PkiError, Result};
 use crate::report::{CommandReport, InspectResult};
-use crate::roster::inspect::{inspect_endorsement, inspect_offer, inspect_proven_leaf};
+use crate::roster::inspect::{inspect_consent_or_departure, inspect_endorsement, inspect_offer};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
 use verdict::PEM_MARK;
 
@@ -73,12 +73,12 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         inspect_offer,
         inspect_endorsement,
         crate::root::review::inspect_offer_or_handover,
-        inspect_proven_leaf,
+        inspect_consent_or_departure,
         inspect_roster_body,
         inspect_conflict_evidence,
         ceremony::inspect_transcript,
         ceremony::inspect_step,
-        ceremony::inspect_id,
+        ceremony::inspect_consortium_id,
         ceremony::inspect_plan,
         policy::inspect,
         inspect_signing_journal,
@@ -88,7 +88,7 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         if let Some((kind, mut lines)) = read(&arguments.file, &bytes)? {
             // The description shows what the file claims. The verdict checks that against a trusted member list, if
             // there is one.
-            let verdict = compute_verdict(arguments, &bytes)?;
+            let verdict = verify_against_roster_if_given(arguments, &bytes)?;
             lines.push(format!("Verdict: {verdict}"));
             let json = json!({ "kind": kind, "text": lines, "verdict": verdict });
 
@@ -102,7 +102,7 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
 }
 
 /// Verifies the file against the roster, if one was given. Standalone checks have already run.
-fn compute_verdict(arguments: &InspectArguments, bytes: &[u8]) -> Result<String> {
+fn verify_against_roster_if_given(arguments: &InspectArguments, bytes: &[u8]) -> Result<String> {
     let (Some(roster), Some(consortium)) = (&arguments.roster, &arguments.consortium) else {
         return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };

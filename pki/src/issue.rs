@@ -52,20 +52,24 @@ pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<Comman
     crate::root::certificates::update_after_root_replacement(&chain, &arguments.authority.ceremony)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let certificates = authority.issue_hub_certificate_chain(&chain, &applicant.hub, &applicant.tls_key)?;
-    let hub = roster.hub(&applicant.hub).ok_or_else(|| not_listed_error(&applicant.hub))?;
+    let hub = roster.hub(&applicant.hub).ok_or_else(|| hub_not_in_roster_error(&applicant.hub))?;
 
     let leaf_and_issuer: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();
     if let Some(path) = &arguments.certificate {
         files::write(path, to_pem(&leaf_and_issuer)?.as_bytes())?;
     }
     if let Some(path) = &arguments.welcome {
-        files::write(path, &build_welcome(&chain, &applicant, certificates)?.to_bytes())?;
+        files::write(path, &build_encrypted_welcome_bundle(&chain, &applicant, certificates)?.to_bytes())?;
     }
-    Ok(report_issued(arguments, hub, &authority))
+    Ok(report_issued_certificate(arguments, hub, &authority))
 }
 
 /// Says which files were written for `hub`, and what to do next.
-fn report_issued(arguments: &IssueArguments, hub: &HubEntry, authority: &IssuingAuthority) -> CommandReport {
+fn report_issued_certificate(
+    arguments: &IssueArguments,
+    hub: &HubEntry,
+    authority: &IssuingAuthority,
+) -> CommandReport {
     let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
     if let Some(path) = &arguments.certificate {
         lines.push(format!("  written to {}", path.display()));
@@ -98,35 +102,35 @@ impl CertificateApplicant {
         let now = clock::now();
         if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;
-            let hub = roster.hub(&body.hub).ok_or_else(|| not_listed_error(&body.hub))?;
-            let key = hub.encryption_key_at(now).ok_or_else(|| not_listed_error(&body.hub))?;
+            let hub = roster.hub(&body.hub).ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
+            let key = hub.encryption_key_at(now).ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
             let tls_key = body.certificate_key(hub).clone();
             return Ok(Self { hub: body.hub, tls_key, encryption_key: key.key.clone() });
         }
 
         let request = applicant::check_hub_request(bytes, &roster.consortium(), now)?;
         let body = request.body();
-        let first = body.encryption_keys.first().ok_or_else(|| not_listed_error(&body.hub))?;
+        let first = body.encryption_keys.first().ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
         Ok(Self { hub: body.hub, tls_key: body.tls_key.clone(), encryption_key: first.key.clone() })
     }
 }
 
-fn not_listed_error(hub: &HubId) -> PkiError {
+fn hub_not_in_roster_error(hub: &HubId) -> PkiError {
     PkiError::NotListed(hub.to_string())
 }
 
 /// Encrypts the certificates and roster chain to the hub. Decrypting them proves that the hub holds the key.
-pub(crate) fn build_welcome(
+pub(crate) fn build_encrypted_welcome_bundle(
     chain: &RosterChain,
     applicant: &CertificateApplicant,
     certificates: [Vec<u8>; 3],
 ) -> Result<WelcomeBundle> {
     let consortium = chain.founding().consortium();
-    encrypt_welcome(consortium, applicant.hub, &applicant.encryption_key, certificates, chain.to_file())
+    encrypt_welcome_bundle(consortium, applicant.hub, &applicant.encryption_key, certificates, chain.to_file())
 }
 
-/// Like [`build_welcome`], without a request and with any start of the roster chain.
-pub(crate) fn encrypt_welcome(
+/// Like [`build_encrypted_welcome_bundle`], without a request and with any start of the roster chain.
+pub(crate) fn encrypt_welcome_bundle(
     consortium: ConsortiumId,
     hub: HubId,
     encryption_key: &EncryptionPublicKey,

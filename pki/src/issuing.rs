@@ -31,7 +31,7 @@ use crate::{clock, files, rollback};
 const REGISTER: &str = "issued";
 pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
 /// How long before the issuing CA's certificate expires warnings begin.
-const WARN_SECONDS: u64 = DeadlineKind::IssuingCa.notice_days() * SECONDS_PER_DAY;
+const WARN_SECONDS: u64 = DeadlineKind::IssuingCa.advance_warning_days() * SECONDS_PER_DAY;
 
 /// The issuing CA.
 #[derive(Clone, Debug, Args)]

@@ -69,7 +69,7 @@ pub(crate) struct CertifyArguments {
 pub(crate) fn run_issuing_command(command: &IssuingCommand) -> Result<CommandReport> {
     match command {
         IssuingCommand::Request(arguments) => ensure_key_and_write_csr(arguments),
-        IssuingCommand::Certify(arguments) => certify_request(arguments),
+        IssuingCommand::Certify(arguments) => renew_issuing_ca_certificate(arguments),
     }
 }
 
@@ -90,7 +90,7 @@ fn ensure_key_and_write_csr(arguments: &RequestArguments) -> Result<CommandRepor
 /// Gives the issuing CA, which certifies the hubs, a new certificate from the root CA. The holder of the root key
 /// runs this when the old certificate nears its end or its key is lost. It reads the issuing CA's request, asks the
 /// holder to confirm the key's digest, and writes the certificate to a PEM file.
-fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
+fn renew_issuing_ca_certificate(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.settled()?;
 
@@ -110,7 +110,7 @@ fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
     eprintln!("Issuing CA of `{}`, key {digest}", roster.body().name);
     consent::require_confirmation("Is this the digest that the issuing CA's holder reads to you?", arguments.yes)?;
 
-    let certificate = certify_key(&holder, &chain, &root, &key)?;
+    let certificate = certify_issuing_ca_key(&holder, &chain, &root, &key)?;
     files::write(&arguments.out, to_pem(&[&certificate])?.as_bytes())?;
 
     let lines = vec![
@@ -132,7 +132,7 @@ fn read_pinned_root_certificate(ceremony: &Path, expected_digest: &[u8; 32]) -> 
 }
 
 /// Certifies the issuing CA's key with the root's, and returns the DER certificate.
-pub(crate) fn certify_key(
+pub(crate) fn certify_issuing_ca_key(
     holder: &Keyholder,
     chain: &RosterChain,
     root: &Certificate,

@@ -98,7 +98,7 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
         Command::Issue(arguments) => issue::issue_hub_certificate(arguments),
         Command::Issuing(command) => issuing_renewal::run_issuing_command(command),
         Command::Root(command) => root::commands::run_root_replacement_step(command),
-        Command::Crl(arguments) => crl::revoke_and_issue_list(arguments),
+        Command::Crl(arguments) => crl::revoke_certificates_and_issue_crl(arguments),
         Command::Desk(arguments) => desk::run_issuing_service(arguments),
 
         // Changes to membership and policy.

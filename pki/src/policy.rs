@@ -68,7 +68,7 @@ pub(crate) fn resolve_policy_option(text: &str) -> Result<Option<PolicyDigest>> 
 }
 
 /// Copies the bundle that `--policy` names into the exchange folder, so that it travels in the packet with its proposal.
-pub(crate) fn copy_to_exchange(text: &str, exchange: &Path) -> Result<()> {
+pub(crate) fn copy_bundle_to_exchange_folder(text: &str, exchange: &Path) -> Result<()> {
     if text == NONE || !Path::new(text).is_file() {
         return Ok(());
     }

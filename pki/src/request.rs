@@ -203,12 +203,12 @@ fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum:
 }
 
 /// Splits an option value such as `NAME=FILE`. `what` describes the expected form in the error.
-pub(crate) fn split_pair<'a>(text: &'a str, what: &'static str) -> Result<(&'a str, &'a str)> {
+pub(crate) fn split_name_value_option<'a>(text: &'a str, what: &'static str) -> Result<(&'a str, &'a str)> {
     text.split_once('=').ok_or_else(|| PkiError::bad_value(what, text))
 }
 
 fn hash_evidence_argument(text: &str) -> Result<VettingEvidence> {
-    let (kind, path) = split_pair(text, "piece of evidence (NAME=FILE)")?;
+    let (kind, path) = split_name_value_option(text, "piece of evidence (NAME=FILE)")?;
     Ok(VettingEvidence { kind: kind.to_owned(), digest: files::hash_evidence(Path::new(path))? })
 }
 
@@ -223,7 +223,7 @@ pub(crate) fn describe_request(request: &CheckedEnrolment) -> Vec<String> {
         format!("  made            {}", clock::format_time(body.created)),
         format!("  log             {} ({})", request.manifest().origin.as_str(), request.log_id()),
         format!("  encryption keys {}", body.encryption_keys.len()),
-        format!("  post-quantum    {}", custody_name(body.pq)),
+        format!("  post-quantum    {}", post_quantum_key_storage_label(body.pq)),
     ];
     for endpoint in &body.endpoints {
         lines.push(format!("  endpoint        {endpoint}"));
@@ -234,7 +234,7 @@ pub(crate) fn describe_request(request: &CheckedEnrolment) -> Vec<String> {
     lines
 }
 
-pub(crate) fn custody_name(pq: PqCustody) -> &'static str {
+pub(crate) fn post_quantum_key_storage_label(pq: PqCustody) -> &'static str {
     match pq {
         PqCustody::Token => "token",
         PqCustody::Software => "software",

@@ -170,13 +170,13 @@ fn run_hub_checks(
             "for the tls key and signed by it",
         ),
         result_to_check("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
-        check_one_per_country(request, roster),
+        check_one_hub_per_country(request, roster),
         check_evidence("designation act", DESIGNATION, &body.evidence, evidence),
-        check_custody(body.pq),
+        check_post_quantum_key_storage(body.pq),
     ]
 }
 
-fn check_one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) -> JoinRequestCheck {
+fn check_one_hub_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) -> JoinRequestCheck {
     let country = request.body().country;
     let what = "one hub per country";
     match roster.hubs_in(country).next() {
@@ -211,7 +211,7 @@ fn format_days_left(created: UnixSeconds, now: UnixSeconds) -> String {
     format!("valid for another {left} days")
 }
 
-fn check_custody(pq: PqCustody) -> JoinRequestCheck {
+fn check_post_quantum_key_storage(pq: PqCustody) -> JoinRequestCheck {
     match pq {
         PqCustody::Token => passed_check("post-quantum keys", "on the hub's token"),
         PqCustody::Software => manual_check("post-quantum keys", "in software, wrapped by a key of the hub's token"),

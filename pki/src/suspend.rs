@@ -80,7 +80,7 @@ pub(crate) fn issue_suspension(arguments: &SuspendArguments) -> Result<CommandRe
 
     let headline =
         format!("`{}` suspends {} ({}) until {}.", body.role, hub.domain, hub.country, clock::format_time(body.until));
-    sign_to_file(&holder, &chain, body, &arguments.out, headline)
+    sign_and_write_suspension(&holder, &chain, body, &arguments.out, headline)
 }
 
 /// Lifts a suspension by signing it again with the current time as its end.
@@ -97,10 +97,10 @@ pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport>
     let body = body.ending(clock::now());
     let hub = chain.current().hub(&body.hub).map_or_else(|| body.hub.to_string(), |hub| hub.domain.clone());
     let line = format!("`{}` lifts the suspension of {hub}.", body.role);
-    sign_to_file(&holder, &chain, body, &arguments.out, line)
+    sign_and_write_suspension(&holder, &chain, body, &arguments.out, line)
 }
 
-fn sign_to_file(
+fn sign_and_write_suspension(
     holder: &Keyholder,
     chain: &RosterChain,
     body: SuspensionBody,

@@ -52,12 +52,12 @@ pub(crate) struct NewToken {
 
 pub(crate) fn run_token_command(command: &TokenCommand) -> Result<CommandReport> {
     match command {
-        TokenCommand::Init(arguments) => initialise_and_report(arguments),
+        TokenCommand::Init(arguments) => initialise_token_and_report(arguments),
         TokenCommand::Doctor(arguments) => doctor::diagnose_token(arguments),
     }
 }
 
-fn initialise_and_report(arguments: &TokenInitArguments) -> Result<CommandReport> {
+fn initialise_token_and_report(arguments: &TokenInitArguments) -> Result<CommandReport> {
     let (token, _) = initialise(&arguments.module, &arguments.label, &arguments.new)?;
     let json = json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() });
     Ok(CommandReport::new(vec![format_ready_message(&arguments.label, &token)], json))

@@ -29,7 +29,7 @@ const SAMPLES: [(&str, &str, &str); 3] = [
 const NATIONAL_CERT: &str = "National CERT";
 
 /// Adds the people who sign in to the console of a running hub.
-pub(crate) fn add_staff(hub: Hub<'_>) -> Result<()> {
+pub(crate) fn create_console_staff_accounts(hub: Hub<'_>) -> Result<()> {
     Account::staff().iter().try_for_each(|account| account.create_and_save_key(hub).map(drop))
 }
 

@@ -77,12 +77,12 @@ pub(crate) fn hash_file_sha256(path: &Path) -> Result<String> {
 }
 
 /// The entry of `cresset attachment list`.
-pub(crate) fn find_list_entry(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
+pub(crate) fn find_listed_attachment(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
     let list: Value = serde_json::from_slice(&hub.run_cli(&["--json", "attachment", "list"], &[0])?.stdout)?;
     Ok(list["attachments"].as_array().context("no list")?.iter().find(|one| one["id"] == id).cloned())
 }
 
 /// Waits until a hub has the manifest, and returns its entry.
 pub(crate) fn wait_for_manifest(network: &mut Network<'_>, n: usize, id: &str) -> Result<Value> {
-    network.wait_for(n, "the manifest of an attachment", ARRIVAL_DEADLINE, |hub| find_list_entry(hub, id))
+    network.wait_for(n, "the manifest of an attachment", ARRIVAL_DEADLINE, |hub| find_listed_attachment(hub, id))
 }

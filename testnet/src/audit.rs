@@ -67,7 +67,7 @@ pub(crate) fn run_audit_replay_with_options(
 
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is not valid JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
-    check_second_verifier_agrees(&arguments, &verdict, code)?;
+    check_python_verifier_agrees(&arguments, &verdict, code)?;
     Ok(AuditRunResult { verdict, code, report })
 }
 
@@ -122,7 +122,7 @@ pub(crate) fn extract_rows(answer: &str, columns: &[&str]) -> Result<Vec<String>
 }
 
 /// Where the tests provide the Python verifier, it must come to the same verdict.
-fn check_second_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
+fn check_python_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
     let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON").filter(|path| !path.is_empty()) else {
         return Ok(());
     };

@@ -39,7 +39,9 @@ impl Browser {
         let tls = tls.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
         let client = || Client::builder().use_preconfigured_tls(tls.clone()).no_proxy();
 
-        let cookie = redeem_link(&client().redirect(redirect::Policy::none()).build()?, origin, code).await?;
+        let cookie =
+            exchange_code_for_session_cookie(&client().redirect(redirect::Policy::none()).build()?, origin, code)
+                .await?;
 
         let for_forms = client().pool_max_idle_per_host(0).build()?;
         let mut browser =
@@ -88,7 +90,7 @@ impl Browser {
 }
 
 /// Exchanges the code of a sign-in link for a session cookie. `client` must not follow redirects.
-async fn redeem_link(client: &Client, origin: &str, code: &str) -> Result<String> {
+async fn exchange_code_for_session_cookie(client: &Client, origin: &str, code: &str) -> Result<String> {
     let request = client.post(format!("{origin}/signin/link"));
     let response = request.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
     let cookie = response.headers().get(SET_COOKIE).context("the sign-in link returned no session cookie")?.to_str()?;

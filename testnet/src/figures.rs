@@ -12,22 +12,23 @@ const METRICS_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Milliseconds that the token took for the two signatures of the last head.
 pub(crate) fn read_last_signing_ms(site: &HubSite) -> Result<Option<f64>> {
-    Ok(parse_sample(&scrape_metrics(site)?, "cresset_checkpoint_sign_seconds").map(|seconds| seconds * 1_000.0))
+    Ok(find_first_metric_value(&scrape_metrics(site)?, "cresset_checkpoint_sign_seconds")
+        .map(|seconds| seconds * 1_000.0))
 }
 
 /// Objects that the hub took in from others since its start.
 pub(crate) fn read_received_object_count(site: &HubSite) -> Result<Option<u64>> {
-    Ok(parse_sample(&scrape_metrics(site)?, "cresset_objects_received_total").map(|count| count as u64))
+    Ok(find_first_metric_value(&scrape_metrics(site)?, "cresset_objects_received_total").map(|count| count as u64))
 }
 
 /// Changes whose extracts the hub has yet to store. `None` for a release without extracts.
-pub(crate) fn read_extract_backlog(site: &HubSite) -> Result<Option<u64>> {
-    Ok(parse_sample(&scrape_metrics(site)?, "cresset_extract_lag_changes").map(|count| count as u64))
+pub(crate) fn read_pending_extraction_count(site: &HubSite) -> Result<Option<u64>> {
+    Ok(find_first_metric_value(&scrape_metrics(site)?, "cresset_extract_lag_changes").map(|count| count as u64))
 }
 
 /// The value of a metric that every hub has.
 pub(crate) fn read_metric(site: &HubSite, name: &str) -> Result<f64> {
-    parse_sample(&scrape_metrics(site)?, name).with_context(|| format!("the hub has no metric `{name}`"))
+    find_first_metric_value(&scrape_metrics(site)?, name).with_context(|| format!("the hub has no metric `{name}`"))
 }
 
 /// Resident memory of a process in MiB.
@@ -72,7 +73,7 @@ fn scrape_metrics(site: &HubSite) -> Result<String> {
 }
 
 /// Value of the first sample with this name.
-fn parse_sample(text: &str, name: &str) -> Option<f64> {
+fn find_first_metric_value(text: &str, name: &str) -> Option<f64> {
     let samples = text.lines().filter(|line| !line.starts_with('#'));
     let mut named =
         samples.filter_map(|line| line.rsplit_once(' ')).filter(|(key, _)| key.split('{').next() == Some(name));
@@ -86,8 +87,8 @@ mod tests {
     #[test]
     fn a_sample_is_found_by_its_name() {
         let text = "# TYPE a gauge\nab 1\na{hub=\"x y\"} 2.5\n";
-        assert_eq!(parse_sample(text, "a"), Some(2.5));
-        assert_eq!(parse_sample(text, "ab"), Some(1.0));
-        assert_eq!(parse_sample(text, "b"), None);
+        assert_eq!(find_first_metric_value(text, "a"), Some(2.5));
+        assert_eq!(find_first_metric_value(text, "ab"), Some(1.0));
+        assert_eq!(find_first_metric_value(text, "b"), None);
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn found_consortium(
     group: Option<GroupPlan<'_>>,
 ) -> Result<FoundedConsortiumIds> {
     let office = TestPkiAdmin { programs, topology };
-    let consortium = story.run_step("Create a consortium", || office.run_ceremony(story))?;
+    let consortium = story.run_step("Create a consortium", || office.create_tokens_and_found_consortium(story))?;
     let hubs = topology.hubs.iter().map(|site| site.name.as_str()).collect::<Vec<_>>().join(", ");
     let group = story.run_step(&format!("Enrol {hubs}"), || office.enrol_all(story, &consortium, group))?;
     Ok(FoundedConsortiumIds { consortium, group })

@@ -36,7 +36,7 @@ impl TestPkiAdmin<'_> {
 
     /// Creates the tokens of both certificate authorities and of the officers, and founds the consortium. Returns
     /// its id.
-    pub(crate) fn run_ceremony(&self, story: &StepReporter) -> Result<String> {
+    pub(crate) fn create_tokens_and_found_consortium(&self, story: &StepReporter) -> Result<String> {
         let all_tokens = self.create_ceremony_tokens()?;
         let mut command = self.build_ceremony_command()?;
         run_expecting_exit_codes(token::set_token_environment(&mut command, &all_tokens), &[0])?;

@@ -68,7 +68,7 @@ impl ShiftedClock {
     }
 
     /// Ends the current slot, after which hubs back up their openings.
-    pub(crate) fn skip_a_slot(&self) -> Result<()> {
+    pub(crate) fn advance_one_log_time_slot(&self) -> Result<()> {
         self.set_to(self.now()? + SLOT_S.cast_signed())
     }
 

@@ -15,7 +15,7 @@ pub(crate) const CONFIGURATION_VARIABLE: &str = "KRYOPTIC_CONF";
 const SOFTHSM_VARIABLE: &str = "SOFTHSM2_CONF";
 
 /// The variables that let a command typed by hand find the token in the directory `HUB`.
-pub(crate) fn environment_hint() -> String {
+pub(crate) fn format_token_environment_variables() -> String {
     let variables = environment(&configuration_file(Path::new("HUB")));
     variables.map(|(name, file)| format!("{name}={}", file.display())).join(" ")
 }

@@ -88,7 +88,7 @@ pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
     }
     if options.samples {
         story.run_step("Add accounts and an event", || {
-            add_samples(&story, &mut network, &topology, &mut running, &group)
+            add_sample_accounts_and_event(&story, &mut network, &topology, &mut running, &group)
         })?;
     }
 
@@ -156,7 +156,7 @@ fn generate_month_of_traffic(
 }
 
 /// Adds the sample accounts, whose keys go into `running`, and publishes the sample event.
-fn add_samples(
+fn add_sample_accounts_and_event(
     story: &StepReporter,
     network: &mut Network<'_>,
     topology: &Topology,
@@ -209,7 +209,7 @@ fn print_next_steps(programs: &Programs, topology: &Topology, options: &Options)
     for line in samples::suggest_commands(topology, options.samples) {
         println!("    {line}");
     }
-    println!("`doctor` opens the token, so prefix that command with {}.", token::environment_hint());
+    println!("`doctor` opens the token, so prefix that command with {}.", token::format_token_environment_variables());
     println!("Stop and remove everything: cresset-testnet down --dir {}", topology.root.display());
 }
 

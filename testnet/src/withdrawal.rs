@@ -30,12 +30,12 @@ pub(crate) fn demonstrate_withdrawal_and_legal_hold(
         destroy_copy_once_withdrawn(network, n, &uuid)?;
         ensure!(network.hub(n).fetch_object(&uuid)?.is_none(), "{} still serves it", network.hub(n).site.name);
     }
-    wait_for_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
+    wait_for_withdrawal_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
     story.print_text(
         "After `cresset withdraw`, no hub serves the event. Each hub would destroy its copy within 72 hours; here the \
          operators confirm at once. Estonia keeps its copy under a legal hold. `cresset withdrawals` shows the receipts:",
     );
-    print_receipts(network.hub(0), &uuid)
+    print_withdrawal_receipts(network.hub(0), &uuid)
 }
 
 pub(crate) fn withdraw(hub: Hub<'_>, uuid: &str, class: &str, reason: &str) -> Result<()> {
@@ -50,7 +50,7 @@ pub(crate) fn destroy_copy_once_withdrawn(network: &mut Network<'_>, n: usize, u
 }
 
 /// Waits until the owner shows these states for these hubs.
-pub(crate) fn wait_for_receipts(
+pub(crate) fn wait_for_withdrawal_receipts(
     network: &mut Network<'_>,
     owner: usize,
     uuid: &str,
@@ -69,7 +69,7 @@ pub(crate) fn wait_for_receipts(
 }
 
 /// Prints what `cresset withdrawals UUID` shows.
-pub(crate) fn print_receipts(hub: Hub<'_>, uuid: &str) -> Result<()> {
+pub(crate) fn print_withdrawal_receipts(hub: Hub<'_>, uuid: &str) -> Result<()> {
     let output = hub.run_cli(&["withdrawals", uuid], &[0])?;
     String::from_utf8_lossy(&output.stdout).lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
     Ok(())

@@ -20,7 +20,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::streams::read_limited;
+use super::streams::read_file_with_size_limit;
 use crate::locate::{AuditUsageError, open_bundle_source};
 
 /// Maximum size of a file that contains a consortium id.
@@ -176,12 +176,13 @@ impl RequirementArgs {
 }
 
 fn read_and_verify_roster_chain(path: &Path) -> Result<RosterChain> {
-    let chain = chain_of_any_file(&read_limited(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
+    let chain =
+        chain_of_any_file(&read_file_with_size_limit(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
     chain.with_context(|| format!("`{}` is not a valid roster file", path.display()))
 }
 
 fn read_policy(path: &Path) -> Result<String> {
-    let bytes = read_limited(path, POLICY_FILE_BYTES_MAX)?;
+    let bytes = read_file_with_size_limit(path, POLICY_FILE_BYTES_MAX)?;
     // Map each byte to one character: witness policy files treat non-ASCII bytes as opaque, so distinct names must stay distinct.
     Ok(bytes.iter().map(|b| char::from(*b)).collect())
 }
@@ -190,7 +191,8 @@ fn read_policy(path: &Path) -> Result<String> {
 pub(super) fn parse_or_read_consortium_id(text: &str) -> Result<ConsortiumId, String> {
     let id = match read_consortium_id(text) {
         Err(_) if Path::new(text).is_file() => {
-            let bytes = read_limited(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
+            let bytes =
+                read_file_with_size_limit(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
             read_consortium_id(&String::from_utf8_lossy(&bytes))
         }
         id => id,

@@ -9,7 +9,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
 use super::audit_args::AuditArgs;
-use super::streams::print_with;
+use super::streams::write_to_buffered_stdout;
 use crate::locate::AuditUsageError;
 
 #[derive(Args)]
@@ -142,9 +142,9 @@ impl CommonQueryArgs {
         self.audit.terms.public_only = is_public;
 
         let replay = self.audit.replay_bundles(question.needs())?;
-        let answer = question.answer(&replay, self.unverified).map_err(|error| convert_query_error(&error))?;
+        let answer = question.answer(&replay, self.unverified).map_err(|error| convert_query_to_usage_error(&error))?;
 
-        print_with(|out| answer.write(format, out))?;
+        write_to_buffered_stdout(|out| answer.write(format, out))?;
 
         // CSV has no place for the summary and the evidence, so they go to stderr.
         if format == QueryOutputFormat::Csv {
@@ -165,7 +165,7 @@ impl CommonQueryArgs {
 }
 
 /// Adds a hint and an exit code to the error of a query.
-fn convert_query_error(error: &AuditQueryError) -> AuditUsageError {
+fn convert_query_to_usage_error(error: &AuditQueryError) -> AuditUsageError {
     match error {
         AuditQueryError::UnknownObject(cause) => {
             AuditUsageError::not_found(cause, "check the UUID, and add its owner's bundle for the time of its release")

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 /// Reads a file, and fails if it is larger than `bytes_max`.
-pub(super) fn read_limited(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
+pub(super) fn read_file_with_size_limit(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
     let unreadable = || format!("cannot read `{}`", path.display());
     let file = std::fs::File::open(path).with_context(unreadable)?;
     let mut bytes = Vec::new();
@@ -18,10 +18,10 @@ pub(super) fn read_limited(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
 }
 
 pub(super) fn print(text: &str) -> Result<()> {
-    print_with(|out| out.write_all(text.as_bytes()))
+    write_to_buffered_stdout(|out| out.write_all(text.as_bytes()))
 }
 
-pub(super) fn print_with(write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<()> {
+pub(super) fn write_to_buffered_stdout(write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<()> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     match write(&mut out).and_then(|()| out.flush()) {
         // A reader such as `head` closed the pipe. Ignore that, so that the exit code still reports the verdict.

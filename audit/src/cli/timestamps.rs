@@ -8,7 +8,7 @@ use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
 use cresset_audit::verdict::Verdict;
 use jiff::SignedDuration;
 
-use super::streams::{print, read_limited};
+use super::streams::{print, read_file_with_size_limit};
 use crate::locate::{AuditUsageError, open_bundle_source};
 
 /// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
@@ -59,7 +59,7 @@ impl TimestampsArgs {
 
     /// Reads the certificates of the trusted time-stamp authorities.
     fn load_authorities(&self) -> Result<TimestampAuthorities> {
-        let certificates = read_limited(&self.authority, AUTHORITIES_BYTES_MAX)?;
+        let certificates = read_file_with_size_limit(&self.authority, AUTHORITIES_BYTES_MAX)?;
         let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
             let cause = format!("`{}` contains no valid certificate", self.authority.display());
             let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";

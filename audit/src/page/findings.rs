@@ -3,7 +3,7 @@
 use askama::Template;
 
 use super::activity::SharingActivity;
-use super::verdict::severity_class;
+use super::verdict::severity_css_class;
 use crate::formatting::{format_count, format_list};
 use crate::history::CopyState;
 use crate::notices::Notice;
@@ -31,7 +31,7 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
         Verdict::ALL.into_iter().rev().filter_map(|verdict| build_verdict_card(report, verdict)).collect();
     let has_faults = !cards.is_empty();
     if let Some(activity) = activity {
-        cards.extend(build_activity_cards(activity));
+        cards.extend(build_sharing_concern_cards(activity));
     }
     cards.extend(build_notice_cards(report));
 
@@ -92,7 +92,7 @@ fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'
     if details.is_empty() && report.verdict() != verdict {
         return None;
     }
-    Some(FindingCard { tone: severity_class(verdict), title: title.to_owned(), action, details })
+    Some(FindingCard { tone: severity_css_class(verdict), title: title.to_owned(), action, details })
 }
 
 /// Quotes the first findings with this verdict, and says how many more there are.
@@ -143,7 +143,7 @@ fn build_notice_cards(report: &Report) -> Vec<FindingCard<'static>> {
 
 /// Builds the cards for sharing that deserves a question: TLP:RED for unnamed hubs, and withdrawn copies that
 /// remain.
-fn build_activity_cards(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
+fn build_sharing_concern_cards(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
     let mut cards = Vec::new();
     if activity.red_to_unnamed > 0 {
         let action = "List the cases with `cresset-audit releases --tlp red --unnamed`, and ask the sender.";

@@ -51,7 +51,7 @@ pub fn render(examined: &ReplayOutput) -> String {
         style: include_str!("style.css"),
         consortium: history
             .map_or("Cresset".to_owned(), |history| sanitise_for_terminal(&history.chain.current().body().name)),
-        scope: describe_scope(report),
+        scope: describe_audit_scope(report),
         verdict_html: verdict::render(report, activity),
         findings_html: findings::render(report, activity),
         hubs_without_records: format_list(
@@ -72,7 +72,7 @@ fn summarise_activity<'h>(report: &Report, history: &'h AuditHistory) -> Option<
     Some(SharingActivity::from_history(history, period))
 }
 
-fn describe_scope(report: &Report) -> String {
+fn describe_audit_scope(report: &Report) -> String {
     let newest = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
     let end = [report.until, newest].into_iter().flatten().min();
 

@@ -34,7 +34,7 @@ pub(super) fn format_duration_bound(seconds: u64) -> String {
     crate::formatting::format_count(seconds.div_ceil(unit).max(1), name)
 }
 
-pub(super) const fn tlp_class(tlp: &Tlp) -> &'static str {
+pub(super) const fn tlp_css_class(tlp: &Tlp) -> &'static str {
     match tlp {
         Tlp::Clear => "clear",
         Tlp::Green => "green",

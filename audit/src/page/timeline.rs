@@ -67,7 +67,8 @@ fn build_chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
         *counts.entry((time / step - start, *tlp)).or_default() += 1;
     }
 
-    let highest = (0..bars).map(|bar| list_bar_counts(&counts, bar).map(|(_, count)| count).sum::<u64>()).max()?;
+    let highest =
+        (0..bars).map(|bar| list_tlp_counts_in_bar(&counts, bar).map(|(_, count)| count).sum::<u64>()).max()?;
     let segments = (0..bars).map(|bar| build_bar_segments(&counts, bar, highest)).collect();
 
     let tick = |bar: u64| text::format_time(start.saturating_add(bar).saturating_mul(step), format);
@@ -77,14 +78,14 @@ fn build_chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
 }
 
 /// Yields the number of releases for each label in one bar.
-fn list_bar_counts(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64) -> impl Iterator<Item = (Tlp, u64)> {
+fn list_tlp_counts_in_bar(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64) -> impl Iterator<Item = (Tlp, u64)> {
     counts.range((bar, Tlp::Clear)..=(bar, Tlp::Red)).map(|((_, tlp), count)| (*tlp, *count))
 }
 
 /// Returns the height of each label's segment of a bar, in percent of the `highest` bar.
 fn build_bar_segments(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64, highest: u64) -> Vec<(Tlp, String)> {
     let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
-    list_bar_counts(counts, bar).map(|(tlp, count)| (tlp, percent(count))).collect()
+    list_tlp_counts_in_bar(counts, bar).map(|(tlp, count)| (tlp, percent(count))).collect()
 }
 
 /// Returns the time and description of each notable event in the audited period, in no particular order.

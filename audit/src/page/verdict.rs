@@ -33,7 +33,7 @@ struct KeyFigures {
 }
 
 /// The CSS class for a verdict's severity.
-pub(super) const fn severity_class(verdict: Verdict) -> &'static str {
+pub(super) const fn severity_css_class(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Witnessed | Verdict::Recovered => "good",
         Verdict::SignedOnly | Verdict::Stale | Verdict::Incomplete | Verdict::Unanchored => "open",
@@ -64,5 +64,6 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
         red_to_unnamed: activity.red_to_unnamed,
         withdrawals: activity.withdrawals.len() as u64,
     });
-    VerdictSection { verdict, tone: severity_class(verdict), hubs: format_audited_hubs(report), figures }.to_string()
+    VerdictSection { verdict, tone: severity_css_class(verdict), hubs: format_audited_hubs(report), figures }
+        .to_string()
 }

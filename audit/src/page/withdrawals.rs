@@ -72,7 +72,7 @@ fn summarise_responses(activity: &SharingActivity<'_>) -> String {
     );
 
     let delays = stopped.iter().filter_map(|response| response.stopped_after).collect();
-    summary += &describe_delays(delays);
+    summary += &describe_median_and_longest_delay(delays);
 
     let unknown = responses.iter().filter(|response| response.state == CopyState::Unknown).count() as u64;
     if unknown > 0 {
@@ -82,7 +82,7 @@ fn summarise_responses(activity: &SharingActivity<'_>) -> String {
 }
 
 /// Ends the summary's sentence with the median and the longest of `delays`.
-fn describe_delays(mut delays: Vec<u64>) -> String {
+fn describe_median_and_longest_delay(mut delays: Vec<u64>) -> String {
     delays.sort_unstable();
     let median = delays.get(delays.len().saturating_sub(1) / 2).copied().map(format_duration_bound);
     let slowest = delays.last().copied().map(format_duration_bound);

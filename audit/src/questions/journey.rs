@@ -74,7 +74,7 @@ pub(super) fn build_table<'h>(
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
     let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
 
-    let rows = into_row_generator(merge_rows(&journeys, format, title));
+    let rows = into_row_generator(merge_journeys_into_rows(&journeys, format, title));
 
     let mut paragraphs = vec![describe_object(object, &releases, format, title)];
     paragraphs.extend(journeys.iter().map(ConsortiumJourney::format_summary));
@@ -96,7 +96,7 @@ fn collect_journeys<'h>(history: &'h AuditHistory, object: &ObjectUuid) -> Vec<C
 }
 
 /// Merges the steps of all journeys into rows, in order of time.
-fn merge_rows(journeys: &[ConsortiumJourney<'_>], format: Option<&str>, title: Option<&str>) -> Vec<Row> {
+fn merge_journeys_into_rows(journeys: &[ConsortiumJourney<'_>], format: Option<&str>, title: Option<&str>) -> Vec<Row> {
     let mut steps = Vec::new();
     for journey in journeys {
         steps.extend(journey.steps.iter().map(|step| (journey, step)));
@@ -270,10 +270,10 @@ fn summarise_releases(
         sentences.push(format!("It served the content to {}.", format_list(&served)));
     }
 
-    if let Some((versions, time)) = describe_owner_steps(RowKind::Withdrew, releases, steps) {
+    if let Some((versions, time)) = format_affected_versions_and_time(RowKind::Withdrew, releases, steps) {
         sentences.push(format!("It withdrew {versions} at {time}."));
     }
-    if let Some((versions, time)) = describe_owner_steps(RowKind::Destroyed, releases, steps) {
+    if let Some((versions, time)) = format_affected_versions_and_time(RowKind::Destroyed, releases, steps) {
         sentences.push(format!("It destroyed {versions} at {time}."));
     }
 
@@ -310,7 +310,7 @@ fn describe_copies(states: &BTreeMap<&str, CopyState>) -> String {
 }
 
 /// Returns for which versions the owner logged a step of this kind (`it` for all), and when it last did.
-fn describe_owner_steps(
+fn format_affected_versions_and_time(
     kind: RowKind,
     releases: &[(&LogHistory, &ReleaseFacts)],
     steps: &[JourneyRow],

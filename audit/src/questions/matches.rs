@@ -60,7 +60,7 @@ pub(super) fn build_table<'h>(
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let names = &history.names;
     let messages = select_messages(history, filter)?;
-    let totals = sum_by_day(names, &messages);
+    let totals = sum_match_counts_by_day(names, &messages);
     let summary = format_summary(history, report, &messages, &totals);
 
     if filter.daily {
@@ -112,7 +112,7 @@ fn list_messages<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRo
     }
 }
 
-fn sum_by_day<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCounts<'h> {
+fn sum_match_counts_by_day<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCounts<'h> {
     let mut totals = DailyMatchCounts::new();
     for line in lines {
         let Some(asker) = &line.asker else { continue };

@@ -47,7 +47,7 @@ impl RecordChecker<'_, '_> {
         let policies = &self.cx.policies;
         let evaluation =
             evaluate_release(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
-        self.report_and_count_evaluation(current, &evaluation, audit);
+        self.report_faults_and_count_release(current, &evaluation, audit);
         self.check_and_record_decision_table(current, &evaluation, audit, tree);
         self.check_import_and_record_release(current, &evaluation, audit);
 
@@ -56,7 +56,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Reports the faults of a re-evaluated release, and counts it as confirmed or not.
-    fn report_and_count_evaluation(
+    fn report_faults_and_count_release(
         &mut self,
         current: &IndexedLeaf<'_>,
         evaluation: &ReleaseEvaluation,
@@ -94,7 +94,7 @@ impl RecordChecker<'_, '_> {
     ) {
         let (Some(table), Some(bytes)) = (&evaluation.table, audit) else { return };
 
-        self.record_container_label(table);
+        self.record_top_level_tlp(table);
         if table.is_history() {
             self.check_history_release(current, &evaluation.open.share, table, bytes, tree);
         }
@@ -170,12 +170,12 @@ impl RecordChecker<'_, '_> {
 
         // Only the record's auditor-only part says which RELEASE it belongs to.
         let Some(audit) = audit else {
-            self.attribute_unopened_leaf(current);
+            self.assign_undisclosed_leaf_to_release(current);
             let what = "the audit part of this PUBLISH, which names its RELEASE, is not shown";
             return self.report_missing_record(current.index, what);
         };
         let Some(audit) = self.ok_or_report_invalid(current, PublishAudit::decode(audit)) else { return };
-        self.match_view_to_release(current, &share, &audit, message);
+        self.check_view_against_release(current, &share, &audit, message);
     }
 
     /// Adds a published view to its object's history, after checking its origin if it was imported.
@@ -190,7 +190,7 @@ impl RecordChecker<'_, '_> {
             self.verify_and_record_import(current, share).map(|origin| format!("; {origin}")).unwrap_or_default();
 
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
-        if message.is_some() && self.accumulator.journeys.remove_if_only_released(&key) {
+        if message.is_some() && self.accumulator.journeys.remove_release_only_journey(&key) {
             self.out.counts.matching_views += 1;
             return;
         }
@@ -204,7 +204,7 @@ impl RecordChecker<'_, '_> {
 
     /// Reports a PUBLISH without a RELEASE. That proves a violation only if no private record is missing.
     fn report_missing_release(&mut self, current: &IndexedLeaf<'_>) {
-        if self.has_all_openings() {
+        if self.has_all_private_records() {
             self.report_invalid(current, "no RELEASE before it permits this PUBLISH");
         } else {
             self.report_missing_record(current.index, "the RELEASE of this PUBLISH is not shown");
@@ -214,7 +214,7 @@ impl RecordChecker<'_, '_> {
     /// Checks that a hub sent what it had decided to send. A hub first logs its decision (the release), and then
     /// one entry for each view, which is the object as filtered for some recipients. `current` is such an entry:
     /// `share` describes the view, and `audit` names its release. Any mismatch becomes a finding.
-    fn match_view_to_release(
+    fn check_view_against_release(
         &mut self,
         current: &IndexedLeaf<'_>,
         share: &PublishShare,
@@ -250,7 +250,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Attributes a leaf with undisclosed content to the preceding RELEASE, if that release still expects a PUBLISH leaf.
-    pub(super) fn attribute_unopened_leaf(&mut self, current: &IndexedLeaf<'_>) {
+    pub(super) fn assign_undisclosed_leaf_to_release(&mut self, current: &IndexedLeaf<'_>) {
         // Key grants stand between a RELEASE and its views, and are not views themselves.
         if current.leaf.kind == LeafKind::KeyGrant {
             return;
@@ -267,16 +267,16 @@ impl RecordChecker<'_, '_> {
             return;
         };
 
-        self.record_unopened_view(current, &commitment);
+        self.record_undisclosed_view(current, &commitment);
         self.remove_release_if_complete(&commitment);
         self.openings.record_view(current.index);
         self.audiences.check_and_record_view(current.index, current.header, permitted, &mut self.accumulator.findings);
     }
 
     /// Records a view with undisclosed content under its release, and in its object's history.
-    fn record_unopened_view(&mut self, current: &IndexedLeaf<'_>, commitment: &Commitment) {
+    fn record_undisclosed_view(&mut self, current: &IndexedLeaf<'_>, commitment: &Commitment) {
         let Some(release) = self.releases.get(commitment) else { return };
-        let (uuid, version) = release.object();
+        let (uuid, version) = release.object_uuid_and_version();
 
         if self.accumulator.journeys.find_object(&self.log, current.index).is_none() {
             let key = (self.log, uuid, version);
@@ -305,12 +305,12 @@ impl RecordChecker<'_, '_> {
         };
         let leaf = current.index;
         let time = current.leaf.time.0;
-        let is_all_shown = self.has_all_openings();
-        let ground = self.out.attachments.find_justification(object, &hub);
+        let is_all_shown = self.has_all_private_records();
+        let ground = self.out.attachments.find_release_justifying_fetch(object, &hub);
         self.out.attachments.fetches.push(FetchRecord { leaf, time, object, hub, justification: ground, is_all_shown });
     }
 
-    fn has_all_openings(&self) -> bool {
+    fn has_all_private_records(&self) -> bool {
         self.openings.is_empty() && self.out.counts.openings_out_of_scope == 0
     }
 

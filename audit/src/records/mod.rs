@@ -237,7 +237,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
 
         // Note any long pause in the log, and check that this kind of entry may stand at this position.
-        self.count_leaf_and_record_silence(leaf);
+        self.count_leaf_and_record_inactivity(leaf);
         self.check_leaf_position(&current);
 
         // First check the part that every hub sees. If that is broken, the record cannot be trusted.
@@ -267,9 +267,9 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Counts a leaf by its kind, and records the silence that it ends, if any.
-    fn count_leaf_and_record_silence(&mut self, leaf: &Leaf) {
+    fn count_leaf_and_record_inactivity(&mut self, leaf: &Leaf) {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        self.out.silences.extend(self.silence.record_leaf_and_detect_silence(leaf));
+        self.out.silences.extend(self.silence.record_leaf_and_detect_inactivity(leaf));
     }
 
     /// Reports a leaf that breaks the fixed order in which a log starts.

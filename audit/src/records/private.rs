@@ -153,7 +153,7 @@ impl RecordChecker<'_, '_> {
         } else {
             self.openings.record_missing(current.index);
         }
-        self.attribute_unopened_leaf(current);
+        self.assign_undisclosed_leaf_to_release(current);
 
         // An audit part can be verified only against its opening.
         if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(current.index))).is_some()

@@ -106,7 +106,7 @@ impl RecordChecker<'_, '_> {
                 self.report_invalid(current, format!("HEADS reports a smaller size than before for log {}", head.log));
             }
             self.heads.advance(*head);
-            self.compare_and_record_head(current, head);
+            self.verify_and_record_log_head(current, head);
         }
         if self.heads.root() != current.leaf.binding {
             self.report_invalid(current, "the HEADS record does not match its leaf");
@@ -114,7 +114,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Compares the size and root hash that this hub recorded for another log with the bundles' copy of that log.
-    fn compare_and_record_head(&mut self, current: &IndexedLeaf<'_>, head: &LogHead) {
+    fn verify_and_record_log_head(&mut self, current: &IndexedLeaf<'_>, head: &LogHead) {
         self.out.reported_sizes.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
             self.out.counts.heads_not_compared += 1;

@@ -32,7 +32,10 @@ impl ExpectedRecords {
         };
 
         let signed = cx.signatures.get(&bundle.digest());
-        Self { period, is_by_hub: signed.is_some_and(|signed| signed.covers_selection(&cx.concerning, &cx.period)) }
+        Self {
+            period,
+            is_by_hub: signed.is_some_and(|signed| signed.covers_hubs_and_period(&cx.concerning, &cx.period)),
+        }
     }
 
     /// Whether the bundle may omit this leaf's private record.

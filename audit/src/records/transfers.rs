@@ -118,7 +118,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Records a released object's top-level TLP label. If that exceeds a partner's TLP limit, no part may be exported to it.
-    pub(super) fn record_container_label(&mut self, table: &ReleaseAudit) {
+    pub(super) fn record_top_level_tlp(&mut self, table: &ReleaseAudit) {
         let container = table.container_class().and_then(|class| table.classes.get(class as usize));
         if self.cx.agreements.has_bridge
             && let Some(container) = container

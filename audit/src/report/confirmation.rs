@@ -29,13 +29,14 @@ impl ConfirmationSummary {
             return None;
         }
 
-        let rules: BTreeSet<String> = logs.iter().map(|(_, votes)| describe_rule(demand, votes)).collect();
+        let rules: BTreeSet<String> =
+            logs.iter().map(|(_, votes)| describe_confirmation_requirement(demand, votes)).collect();
         let unconfirmed: Vec<_> =
             logs.iter().copied().filter(|(log, votes)| votes.confirmed_size < log.scope_end).collect();
         Some(Self {
             rule: Vec::from_iter(rules).join(" "),
             logs: logs.iter().map(|(log, votes)| describe_confirmed_extent(log, votes)).collect(),
-            remedy: (!unconfirmed.is_empty()).then(|| suggest_remedy(demand, &unconfirmed)),
+            remedy: (!unconfirmed.is_empty()).then(|| suggest_remedy_for_unconfirmed_logs(demand, &unconfirmed)),
         })
     }
 
@@ -44,7 +45,7 @@ impl ConfirmationSummary {
     }
 }
 
-fn describe_rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
+fn describe_confirmation_requirement(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
     let ConfirmationRequirement::Fraction(fraction) = demand else {
         return "A leaf is confirmed once the quorum of the policy file has recorded it.".to_owned();
     };
@@ -83,7 +84,10 @@ fn describe_confirmed_extent(log: &LogReport, votes: &ConfirmationTally) -> Stri
     format!("{reached} It must be confirmed up to leaf {}.{}", log.scope_end - 1, single.unwrap_or_default())
 }
 
-fn suggest_remedy(demand: &ConfirmationRequirement, unconfirmed: &[(&LogReport, &ConfirmationTally)]) -> String {
+fn suggest_remedy_for_unconfirmed_logs(
+    demand: &ConfirmationRequirement,
+    unconfirmed: &[(&LogReport, &ConfirmationTally)],
+) -> String {
     let without_quorum = match demand {
         ConfirmationRequirement::Fraction(_) => unconfirmed.iter().find(|(_, votes)| votes.needed.is_none()),
         ConfirmationRequirement::Policy(_) => None,

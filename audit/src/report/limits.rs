@@ -88,7 +88,7 @@ impl AuditLimitations {
 
         // A hub that had to restart its log has several, called generations. Name each earlier one that was left
         // out.
-        for log in logs.iter().filter(|log| is_omitted_generation(log, logs)) {
+        for log in logs.iter().filter(|log| is_unaudited_earlier_log_generation(log, logs)) {
             list.push(format!(
                 "The earlier generation {} is not in scope. `--hub` includes it, and `cresset export --generation` \
                  exports its private records.",
@@ -122,7 +122,7 @@ impl AuditLimitations {
 }
 
 /// Returns whether `log` is out of scope although its hub is audited, which makes it an earlier generation.
-fn is_omitted_generation(log: &LogReport, logs: &[LogReport]) -> bool {
+fn is_unaudited_earlier_log_generation(log: &LogReport, logs: &[LogReport]) -> bool {
     let is_hub_audited = log.hub.is_some() && logs.iter().any(|other| other.in_scope && other.hub == log.hub);
     !log.in_scope && is_hub_audited
 }

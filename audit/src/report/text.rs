@@ -37,7 +37,7 @@ impl Report {
         }
         self.write_transfers(out)?;
         self.write_alerts(out)?;
-        self.write_objects(out)?;
+        self.write_object_journeys(out)?;
 
         writeln!(out, "\nLimits of this evidence")?;
         for limit in &self.limits.0 {
@@ -127,7 +127,7 @@ impl Report {
     }
 
     /// Writes the steps of each object, from its release to its erasure.
-    fn write_objects(&self, out: &mut String) -> std::fmt::Result {
+    fn write_object_journeys(&self, out: &mut String) -> std::fmt::Result {
         for journey in &self.objects {
             self.write_journey(out, journey)?;
         }

@@ -11,7 +11,7 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::{ErasedExtent, PublicShare};
 use cresset_protocol::log::record::{AuditPart, Opening};
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
+use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
 use super::leaves::LogReader;
 use super::logs::NewFindings;
 use super::state::{FindingKind, Prerequisite, PrivateProgress, WatchedLog};
@@ -107,10 +107,12 @@ fn check_record(
     leaf: &Leaf,
     opening: &Opening,
 ) -> IntakeResult<Vec<(Verdict, String)>> {
-    opening.check(&reader.bundle.manifest().consortium, &reader.listed.log, leaf).map_err(invalid_error)?;
+    opening
+        .check(&reader.bundle.manifest().consortium, &reader.listed.log, leaf)
+        .map_err(wrap_as_invalid_intake_error)?;
 
     if leaf.kind.opening_is_public() {
-        track_public_record(reader, progress, leaf, opening);
+        track_policy_changes_and_erasures(reader, progress, leaf, opening);
         return Ok(Vec::new());
     }
     if RecordKind::of_share(&opening.share) != Some(RecordKind::Release) {
@@ -147,7 +149,7 @@ fn check_release(
         evaluate_release(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), chain, policies);
 
     // Giving older objects to a hub that joined later also needs a grant that allows it.
-    let grant_fault = find_history_fault(reader, &evaluation, table_bytes);
+    let grant_fault = find_history_grant_violation(reader, &evaluation, table_bytes);
 
     let mut faults = evaluation.faults;
     if let Some(fault) = grant_fault {
@@ -162,7 +164,7 @@ fn check_release(
 }
 
 /// Checks that a release of earlier objects to a new member has a grant in the roster.
-fn find_history_fault(
+fn find_history_grant_violation(
     reader: &LogReader<'_>,
     evaluation: &ReleaseEvaluation,
     table_bytes: Option<&[u8]>,
@@ -175,7 +177,12 @@ fn find_history_fault(
 }
 
 /// Follows the public records on which private ones depend: changes of policy, and erasures.
-fn track_public_record(reader: &LogReader<'_>, progress: &mut PrivateProgress, leaf: &Leaf, opening: &Opening) {
+fn track_policy_changes_and_erasures(
+    reader: &LogReader<'_>,
+    progress: &mut PrivateProgress,
+    leaf: &Leaf,
+    opening: &Opening,
+) {
     match PublicShare::decode(leaf, &reader.listed.log, &opening.share) {
         Ok(PublicShare::Policy(share)) => progress.policy = Some(share.bundles),
         Ok(PublicShare::Erase(share))
@@ -190,7 +197,8 @@ fn track_public_record(reader: &LogReader<'_>, progress: &mut PrivateProgress, l
 /// Reads and verifies a record's auditor-only part, if the bundle has it.
 fn read_audit_part(reader: &LogReader<'_>, index: u64, opening: &Opening) -> IntakeResult<Option<AuditPart>> {
     let Some(bytes) = reader.bundle.read(&reader.paths().audit(LeafIndex(index)))? else { return Ok(None) };
-    let part: AuditPart = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(invalid_error)?;
-    part.check(opening).map_err(invalid_error)?;
+    let part: AuditPart =
+        codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(wrap_as_invalid_intake_error)?;
+    part.check(opening).map_err(wrap_as_invalid_intake_error)?;
     Ok(Some(part))
 }

@@ -20,7 +20,7 @@ pub(super) enum IntakeError {
 
 pub(super) type IntakeResult<T> = Result<T, IntakeError>;
 
-pub(super) fn invalid_error(error: impl std::error::Error) -> IntakeError {
+pub(super) fn wrap_as_invalid_intake_error(error: impl std::error::Error) -> IntakeError {
     IntakeError::Invalid(format_error(&error))
 }
 

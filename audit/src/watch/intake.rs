@@ -11,7 +11,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::SignedRoster;
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
+use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
 use super::leaves::LogReader;
 use super::logs::{FORK, NewFindings};
 use super::state::{FindingKind, Prerequisite, SeenFile, WatchFinding, WatchState};
@@ -77,7 +77,7 @@ impl Intake<'_> {
         self.check_consortium_and_date(&bundle)?;
 
         // The rosters come first, because they hold the keys for everything else.
-        extend_chain(&bundle, chain)?;
+        append_bundle_rosters_to_chain(&bundle, chain)?;
         let chain = chain.as_ref().ok_or_else(|| missing_roster_error(0))?;
         if chain.is_disputed() {
             let message = format!("a quorum has signed several rosters of version {}", chain.current().version());
@@ -176,11 +176,12 @@ impl Intake<'_> {
 }
 
 /// Adds the bundle's new rosters to `chain`, in order. Fails if a version is skipped.
-fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
+fn append_bundle_rosters_to_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
     for path in bundle.below("roster/") {
         let signed: SignedRoster =
-            codec::decode(&bundle.require(path)?, ROSTER_FRAME_BYTES_MAX).map_err(invalid_error)?;
-        let version: u64 = path.split(['/', '.']).nth(1).unwrap_or_default().parse().map_err(invalid_error)?;
+            codec::decode(&bundle.require(path)?, ROSTER_FRAME_BYTES_MAX).map_err(wrap_as_invalid_intake_error)?;
+        let version: u64 =
+            path.split(['/', '.']).nth(1).unwrap_or_default().parse().map_err(wrap_as_invalid_intake_error)?;
         if version > chain.as_ref().map_or(0, |chain| chain.current().version().0 + 1) {
             return Err(missing_roster_error(version - 1));
         }
@@ -194,12 +195,13 @@ fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeR
 fn add_roster_if_new(bundle: &Bundle<'_>, signed: &SignedRoster, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
     let manifest = bundle.manifest();
     let Some(known) = chain.as_mut() else {
-        *chain = Some(RosterChain::found(&manifest.consortium, signed, &Verifier).map_err(invalid_error)?);
+        *chain =
+            Some(RosterChain::found(&manifest.consortium, signed, &Verifier).map_err(wrap_as_invalid_intake_error)?);
         return Ok(());
     };
 
     if known.by_digest(&roster_digest(&signed.body)).is_none() {
-        known.accept(signed, manifest.created, &Verifier).map_err(invalid_error)?;
+        known.accept(signed, manifest.created, &Verifier).map_err(wrap_as_invalid_intake_error)?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, LogEntry};
 use cresset_protocol::signing::LogKeys;
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
+use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
 use super::state::Prerequisite;
 use crate::bundle::Bundle;
 
@@ -32,8 +32,8 @@ impl LogReader<'_> {
 
     /// Verifies a checkpoint. `None` if it was signed with expired keys, as by a hub that missed a key change.
     pub(super) fn verify_checkpoint(&self, path: &str, size: u64) -> IntakeResult<Option<SignedCheckpoint>> {
-        let note = String::from_utf8(self.bundle.require(path)?).map_err(invalid_error)?;
-        let (_, time) = SignedCheckpoint::claims(&note).map_err(invalid_error)?;
+        let note = String::from_utf8(self.bundle.require(path)?).map_err(wrap_as_invalid_intake_error)?;
+        let (_, time) = SignedCheckpoint::claims(&note).map_err(wrap_as_invalid_intake_error)?;
         let open = |keys: &LogKeys| SignedCheckpoint::open(&note, &self.listed.origin, keys, &Verifier).ok();
         let Some(signed) = self.entry.keys_at(time).and_then(open) else {
             let mut expired = self.entry.keys.iter().filter(|period| period.until.is_some_and(|until| until <= time));
@@ -91,11 +91,11 @@ impl LogReader<'_> {
 
     fn read_tile_entries(&self, number: u64, range: &Range<u64>) -> IntakeResult<Vec<(u64, Entry)>> {
         let width = TileId { level: 0, index: number }.width_in(self.listed.size);
-        let leaves =
-            decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?).map_err(invalid_error)?;
+        let leaves = decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?)
+            .map_err(wrap_as_invalid_intake_error)?;
         ensure_valid(leaves.len() as u64 == width, "a file has the wrong number of leaves")?;
         let sidecar = match self.bundle.read(&self.paths().sidecar(number, width))? {
-            Some(bytes) => Sidecar::decode(&bytes).map_err(invalid_error)?,
+            Some(bytes) => Sidecar::decode(&bytes).map_err(wrap_as_invalid_intake_error)?,
             None => Sidecar::default(),
         };
 

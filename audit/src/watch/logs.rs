@@ -10,7 +10,7 @@ use cresset_protocol::log::merkle::{Frontier, NodeSource};
 use cresset_protocol::log::public::{PublicShare, ShareError};
 use cresset_protocol::log::tile::TILE_WIDTH;
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
+use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
 use super::leaves::LogReader;
 use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
 use super::tree::{StoredTree, frontier_nodes};
@@ -65,7 +65,7 @@ fn record_signed_size(reader: &LogReader<'_>, log: &mut WatchedLog, signed_at: u
     let reached_by = signed_at.saturating_add(SIGNING_SECONDS_MAX).min(exported.unwrap_or(u64::MAX));
     if size == log.largest.size {
         log.largest.time = log.largest.time.min(reached_by);
-    } else if size > log.largest.size && may_extend(reader, log, signed_at) {
+    } else if size > log.largest.size && may_signing_keys_extend_log(reader, log, signed_at) {
         log.largest = SizeAt { size, time: reached_by };
         log.newest = signed_at;
     }
@@ -84,7 +84,7 @@ fn verify_and_report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFi
     let prefix = format!("logs/{}/evidence/", reader.listed.log);
     for path in reader.bundle.below(&prefix) {
         let share: EvidenceShare =
-            codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(invalid_error)?;
+            codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(wrap_as_invalid_intake_error)?;
         let origin = verify_fork_and_name_log(reader, &share).map_err(IntakeError::Invalid)?;
         findings.push((FindingKind::Fork, origin, FORK.to_owned()));
     }
@@ -108,7 +108,7 @@ pub(super) fn verify_and_append_new_leaves(
     let Some(signed) = reader.verify_checkpoint(&path, end)? else { return Ok(()) };
 
     // Keys that the log has already replaced must not extend it, since a thief could backdate a checkpoint.
-    if !may_extend(reader, log, signed.timestamp.0) {
+    if !may_signing_keys_extend_log(reader, log, signed.timestamp.0) {
         return Ok(());
     }
 
@@ -163,8 +163,11 @@ fn check_and_apply_public_entries(
         if !entry.leaf.kind.opening_is_public() {
             entry.opening = None;
         }
-        entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid_error)?;
-        if let Some((from, until)) = log.silence.record_leaf_and_detect_silence(&entry.leaf) {
+        entry
+            .clone()
+            .check(&reader.bundle.manifest().consortium, &reader.listed.log)
+            .map_err(wrap_as_invalid_intake_error)?;
+        if let Some((from, until)) = log.silence.record_leaf_and_detect_inactivity(&entry.leaf) {
             findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), describe_past_silence(from, until)));
         }
         apply_public_record(reader, log, index, &entry, findings);
@@ -182,7 +185,7 @@ fn describe_past_silence(from: u64, until: u64) -> String {
 }
 
 /// Superseded keys must not extend a log, because a thief of those keys can backdate a checkpoint.
-fn may_extend(reader: &LogReader<'_>, log: &WatchedLog, time: u64) -> bool {
+fn may_signing_keys_extend_log(reader: &LogReader<'_>, log: &WatchedLog, time: u64) -> bool {
     log.verified.size == 0
         || LogKeyPeriod::may_extend(&reader.entry.keys, UnixSeconds(log.verified.time), UnixSeconds(time))
 }
@@ -193,7 +196,7 @@ fn compute_root_from_bundle(reader: &LogReader<'_>, known: u64, end: u64) -> Int
     let tiles = ReplayedTree::new(reader.bundle, reader.listed.log, reader.listed.size);
     let hashes: Option<Vec<NodeHash>> = frontier_nodes(start).map(|(level, index)| tiles.node(level, index)).collect();
     let Some(hashes) = hashes else { return Ok(None) };
-    let mut frontier = Frontier::from_parts(TreeSize(start), hashes).map_err(invalid_error)?;
+    let mut frontier = Frontier::from_parts(TreeSize(start), hashes).map_err(wrap_as_invalid_intake_error)?;
     for entries in reader.read_entries(start..end) {
         entries?.iter().for_each(|(_, entry)| frontier.append(entry.leaf.hash()));
     }

@@ -40,12 +40,12 @@ pub struct WatchLimits {
 }
 
 impl WatchLimits {
-    fn is_overdue(&self, last_export: u64) -> bool {
+    fn is_export_overdue(&self, last_export: u64) -> bool {
         self.now.0.saturating_sub(last_export) > self.max_age
     }
 
     /// Whether a hub became overdue before `since`. It has then been dealt with, like a stored finding.
-    fn is_dismissed(&self, last_export: u64) -> bool {
+    fn became_overdue_before_cutoff(&self, last_export: u64) -> bool {
         self.since.is_some_and(|since| last_export.saturating_add(self.max_age) < since.0)
     }
 }
@@ -239,7 +239,7 @@ fn find_current_problems(state: &WatchState, roster: Option<&VerifiedRoster>, li
 
     // At least one hub must have exported its log recently.
     let latest_export = state.exports.values().copied().max();
-    if latest_export.is_none_or(|time| limits.is_overdue(time)) {
+    if latest_export.is_none_or(|time| limits.is_export_overdue(time)) {
         let message = "no recent signed bundle has been verified".to_owned();
         findings.push((FindingKind::Overdue, "all hubs".to_owned(), message));
     }
@@ -273,10 +273,10 @@ fn find_hub_problems(state: &WatchState, roster: &VerifiedRoster, hub: &HubEntry
     // A log that no bundle has shown yet counts as silent since the roster was issued.
     let newest_checkpoint = log.map_or(roster.body().issued.0, |log| log.newest);
     let latest_export = state.exports.values().copied().max().unwrap_or(0);
-    if let Some(message) = describe_silence(newest_checkpoint, latest_export, limits.now) {
+    if let Some(message) = describe_stale_or_future_checkpoint(newest_checkpoint, latest_export, limits.now) {
         findings.push((FindingKind::Silent, entry.origin.clone(), message));
     }
-    if let Some(message) = log.and_then(describe_backlog) {
+    if let Some(message) = log.and_then(describe_verification_backlog) {
         findings.push((FindingKind::Waiting, entry.origin.clone(), message));
     }
     findings
@@ -285,14 +285,14 @@ fn find_hub_problems(state: &WatchState, roster: &VerifiedRoster, hub: &HubEntry
 /// Says how old a hub's newest bundle is, if another is overdue.
 fn describe_overdue_export(state: &WatchState, hub: &HubEntry, limits: &WatchLimits) -> Option<String> {
     let time = *state.exports.get(&hub.domain)?;
-    if !limits.is_overdue(time) || limits.is_dismissed(time) {
+    if !limits.is_export_overdue(time) || limits.became_overdue_before_cutoff(time) {
         return None;
     }
     Some(format!("its newest bundle is from {}", format_rfc3339(time)))
 }
 
 /// Says why a log's newest checkpoint does not show that its hub is running, if it does not.
-fn describe_silence(newest: u64, latest_export: u64, now: UnixSeconds) -> Option<String> {
+fn describe_stale_or_future_checkpoint(newest: u64, latest_export: u64, now: UnixSeconds) -> Option<String> {
     if latest_export.saturating_sub(newest) > STALE_SECONDS {
         Some(format!("no bundle has a checkpoint after {}", format_rfc3339(newest)))
     } else if newest.saturating_sub(now.0) > STALE_SECONDS {
@@ -303,7 +303,7 @@ fn describe_silence(newest: u64, latest_export: u64, now: UnixSeconds) -> Option
 }
 
 /// Says which leaves or private records of a log are known to exist, but are not verified yet.
-fn describe_backlog(log: &WatchedLog) -> Option<String> {
+fn describe_verification_backlog(log: &WatchedLog) -> Option<String> {
     if log.verified.size < log.largest.size {
         return Some(format!("{} leaves are signed, and {} are verified", log.largest.size, log.verified.size));
     }

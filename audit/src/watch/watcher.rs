@@ -105,7 +105,7 @@ impl Watcher {
     fn ingest_due_files(&mut self, files: &BundleFiles, now: u64) -> io::Result<bool> {
         let mut has_read = false;
         for (name, (path, stamp)) in files {
-            if !self.should_read(name, now) {
+            if !self.is_file_due_for_ingestion(name, now) {
                 continue;
             }
 
@@ -125,7 +125,7 @@ impl Watcher {
     }
 
     /// Whether a file is new, or something that it waited for has arrived.
-    fn should_read(&self, name: &str, now: u64) -> bool {
+    fn is_file_due_for_ingestion(&self, name: &str, now: u64) -> bool {
         let Some(seen) = self.state.files.get(name) else { return true };
         seen.waits_for.iter().any(|prerequisite| self.is_prerequisite_met(*prerequisite, now))
     }

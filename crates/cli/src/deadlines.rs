@@ -40,7 +40,7 @@ pub enum DeadlineKind {
 
 impl DeadlineKind {
     /// How many days ahead warnings begin. Whatever renews itself does so earlier, and so causes no warning.
-    pub const fn notice_days(self) -> u64 {
+    pub const fn advance_warning_days(self) -> u64 {
         match self {
             Self::RevocationList => 1,
             Self::Certificate | Self::HttpsCertificate => 21,
@@ -133,12 +133,12 @@ pub struct Deadline {
 impl Deadline {
     /// A deadline with the notice period of its kind.
     pub fn new(kind: DeadlineKind, subject: &str, at: UnixSeconds) -> Self {
-        let warn_from = at.0.saturating_sub(kind.notice_days() * SECONDS_PER_DAY);
+        let warn_from = at.0.saturating_sub(kind.advance_warning_days() * SECONDS_PER_DAY);
         Self { kind, subject: subject.to_owned(), at: at.0, warn_from, cause: None }
     }
 
     /// Limits warnings to the last quarter of a certificate's life, so that a short-lived one does not warn all the time.
-    pub fn with_issue_date(self, issued: UnixSeconds) -> Self {
+    pub fn limit_warnings_by_certificate_lifetime(self, issued: UnixSeconds) -> Self {
         let last_quarter = self.at - self.at.saturating_sub(issued.0) / 4;
         Self { warn_from: self.warn_from.max(last_quarter), ..self }
     }
@@ -229,7 +229,8 @@ mod tests {
     #[test]
     fn a_certificate_that_is_renewed_at_two_thirds_never_warns() {
         for life in [6, 45, 90] {
-            let deadline = Deadline::new(DeadlineKind::HttpsCertificate, "", day(life)).with_issue_date(day(0));
+            let deadline = Deadline::new(DeadlineKind::HttpsCertificate, "", day(life))
+                .limit_warnings_by_certificate_lifetime(day(0));
             assert_eq!([life / 3 * 2, life - 1, life].map(|at| deadline.urgency_level(day(at))), [Ok, Due, Failed]);
         }
     }

@@ -41,7 +41,7 @@ impl HelpLayout {
     pub fn find_problems(&self, command: &Command) -> Vec<String> {
         let mut problems = Vec::new();
         for sub in visible_subcommands(command) {
-            if !self.is_grouped(sub) {
+            if !self.is_command_in_help_group(sub) {
                 problems.push(format!("`{}` is in no group", sub.get_name()));
             }
             self.find_missing_examples(command.get_name(), sub, &mut problems);
@@ -57,7 +57,7 @@ impl HelpLayout {
         problems
     }
 
-    fn is_grouped(&self, command: &Command) -> bool {
+    fn is_command_in_help_group(&self, command: &Command) -> bool {
         self.groups.iter().any(|(_, names)| names.contains(&command.get_name()))
     }
 
@@ -70,7 +70,8 @@ impl HelpLayout {
             text += &render_section(heading, &commands, width);
         }
 
-        let ungrouped: Vec<&Command> = visible_subcommands(command).filter(|sub| !self.is_grouped(sub)).collect();
+        let ungrouped: Vec<&Command> =
+            visible_subcommands(command).filter(|sub| !self.is_command_in_help_group(sub)).collect();
         let heading = if self.groups.is_empty() { "Commands" } else { "Other" };
         text + &render_section(heading, &ungrouped, width)
     }

@@ -62,7 +62,7 @@ impl Period {
 /// # Errors
 /// A message that lists the accepted forms.
 pub fn parse_start(text: &str) -> Result<UnixSeconds, String> {
-    parse_argument(text).map(|period| period.start)
+    parse_period_relative_to_now(text).map(|period| period.start)
 }
 
 /// The last second of a period on the command line.
@@ -70,30 +70,33 @@ pub fn parse_start(text: &str) -> Result<UnixSeconds, String> {
 /// # Errors
 /// A message that lists the accepted forms.
 pub fn parse_end(text: &str) -> Result<UnixSeconds, String> {
-    parse_argument(text).map(|period| period.end)
+    parse_period_relative_to_now(text).map(|period| period.end)
 }
 
-fn parse_argument(text: &str) -> Result<Period, String> {
+fn parse_period_relative_to_now(text: &str) -> Result<Period, String> {
     Period::parse(text, to_unix_seconds(Timestamp::now())).ok_or_else(|| format!("expected {FORMS}"))
 }
 
 /// Unix time, or ISO 8601, which is in UTC unless it has an offset.
 fn parse_time(text: &str) -> Option<UnixSeconds> {
     let utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
-    parse_seconds(text, 1).map(UnixSeconds).or_else(|| text.parse().ok().or_else(utc).map(to_unix_seconds))
+    parse_unit_count_as_seconds(text, 1)
+        .map(UnixSeconds)
+        .or_else(|| text.parse().ok().or_else(utc).map(to_unix_seconds))
 }
 
 /// The seconds of `1.5d`, `1h 30m`, `2 weeks` or `P7D`.
 fn parse_duration(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
-    let simple = UNIT_SECONDS.iter().find_map(|(unit, length)| parse_seconds(lower.strip_suffix(*unit)?, *length));
+    let simple =
+        UNIT_SECONDS.iter().find_map(|(unit, length)| parse_unit_count_as_seconds(lower.strip_suffix(*unit)?, *length));
     simple.or_else(|| {
         let span = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
         Some(span.as_secs().unsigned_abs())
     })
 }
 
-fn parse_seconds(count: &str, unit_seconds: u32) -> Option<u64> {
+fn parse_unit_count_as_seconds(count: &str, unit_seconds: u32) -> Option<u64> {
     let count = count.parse::<f64>().ok().filter(|count| count.is_finite() && *count >= 0.0)?;
     Some((count * f64::from(unit_seconds)) as u64)
 }

@@ -70,7 +70,8 @@ impl PublishParameters {
         overrides: Option<Overrides>,
     ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), EventAmendment)> {
         let destroy_by = find_destruction_deadline(table);
-        let amended = EventAmendment { overrides, warning: None, destroy_by, matchable: is_matchable(table) };
+        let amended =
+            EventAmendment { overrides, warning: None, destroy_by, matchable: allows_private_matching(table) };
         let amended = Some(amended).filter(|amended| *amended != EventAmendment::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
@@ -90,7 +91,7 @@ pub struct EventAmendment {
 }
 
 /// Whether the whole object that a release decision table is about may be offered for private matching.
-pub(crate) fn is_matchable(table: &ReleaseAudit) -> bool {
+pub(crate) fn allows_private_matching(table: &ReleaseAudit) -> bool {
     let container = table.container_class().and_then(|class| table.classes.get(class as usize));
     container.is_some_and(|class| class.purposes.contains(MATCHABLE_PURPOSE))
 }

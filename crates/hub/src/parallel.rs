@@ -24,7 +24,7 @@ thread_local! {
 }
 
 /// Runs work. If it is urgent, its batches stay in this thread: they neither queue in a pool nor lose priority.
-pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
+pub(crate) fn run_with_urgency_flag<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
     /// Restores the flag even after a panic, because the thread is reused.
     struct UrgencyResetGuard(bool);
     impl Drop for UrgencyResetGuard {
@@ -135,7 +135,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn bulk_runs_at_a_lower_priority_and_urgent_work_does_not() {
         let nice = || rustix::process::getpriority_process(None).unwrap();
-        let of_batch = |is_urgent| with_urgency(is_urgent, || PUBLISH.map(vec![0; ITEMS_MIN], |_: u8| nice()));
+        let of_batch = |is_urgent| run_with_urgency_flag(is_urgent, || PUBLISH.map(vec![0; ITEMS_MIN], |_: u8| nice()));
         assert_eq!(of_batch(true), [nice(); ITEMS_MIN]);
         assert_eq!(of_batch(false), [(nice() + NICE).min(19); ITEMS_MIN]);
     }

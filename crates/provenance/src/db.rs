@@ -38,7 +38,7 @@ pub use prefetch::Prefetch;
 pub use problems::StorageProblem;
 use problems::StorageProblemTracker;
 pub(crate) use ranges::{KeyRange, Rows};
-pub(crate) use stored_bytes::{StoredBytes, split_large_key};
+pub(crate) use stored_bytes::{StoredBytes, split_large_value_key};
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;
@@ -321,6 +321,6 @@ pub(crate) fn decode_row<T: CborRow>(cf: Cf, bytes: &[u8]) -> Result<T> {
 }
 
 /// Decodes a row whose key ends with a number. `id` wraps that number, for example in a `LeafIndex`.
-pub(crate) fn decode_numbered<N, T: CborRow>(cf: Cf, (key, value): Row, id: fn(u64) -> N) -> Result<(N, T)> {
+pub(crate) fn decode_row_with_key_number<N, T: CborRow>(cf: Cf, (key, value): Row, id: fn(u64) -> N) -> Result<(N, T)> {
     Ok((id(parse_trailing_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
 }

@@ -183,7 +183,7 @@ impl DataKeys {
         let slots = ids
             .clone()
             .zip(keys)
-            .map(|(id, key)| self.encrypt_with_random_nonce(&self.kek, &slot_context(id), &*key.0));
+            .map(|(id, key)| self.encrypt_with_random_nonce(&self.kek, &slot_associated_data(id), &*key.0));
         let slots = slots.collect::<Result<Vec<_>>>()?;
         self.write_slots(ids.clone(), &slots)?;
         Ok(ids.map(DataKeyId).collect())
@@ -315,7 +315,7 @@ fn find_next_slot(dir: &Path) -> Result<u64> {
     Ok(segment * SLOTS_PER_SEGMENT + used)
 }
 
-fn slot_context(id: u64) -> Vec<u8> {
+fn slot_associated_data(id: u64) -> Vec<u8> {
     AT_REST.message(&[b"slot", &id.to_be_bytes()])
 }
 

@@ -191,7 +191,7 @@ impl Store {
 
         // Add the backups that this hub keeps for the log's owner.
         if scope.backups == BackupSelection::Kept && !is_own {
-            self.export_kept_backups(writer, record, size)?;
+            self.export_stored_log_backups(writer, record, size)?;
         }
 
         // Finish with any evidence that the owner has signed two histories.
@@ -336,7 +336,7 @@ impl Store {
         Ok(())
     }
 
-    fn export_kept_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
+    fn export_stored_log_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
         for (number, width) in leaf_bundles(size) {
             let start = number * TILE_WIDTH;
             for (index, entry) in (start..).zip(self.logs.entries(&record.id, start..start + width)?) {

@@ -31,7 +31,7 @@ impl Store {
     ) -> Result<usize> {
         let mut due = self.schedule_destruction_and_list_due(log, followed, now)?;
         if !due.is_empty() {
-            let awaited = self.find_needed_audiences(consortium, log)?;
+            let awaited = self.find_audiences_of_unprocessed_envelopes(consortium, log)?;
             due.retain(|audience| !awaited.contains(audience));
         }
         if due.is_empty() {
@@ -106,7 +106,7 @@ impl Store {
             return Ok(());
         }
 
-        let grant = self.find_grant(consortium, log, audience, index)?;
+        let grant = self.find_audience_key_grant_leaf(consortium, log, audience, index)?;
 
         // Delete the key and its expiry marker, so that the next leaf for this audience does not repeat the search.
         let mut batch = self.db.new_batch();
@@ -133,7 +133,7 @@ impl Store {
     }
 
     /// Finds the leaf that granted an audience key. Searches backwards, as a grant is at most a day older than its envelopes.
-    fn find_grant(
+    fn find_audience_key_grant_leaf(
         &self,
         consortium: &ConsortiumId,
         log: &LogId,
@@ -152,7 +152,11 @@ impl Store {
     }
 
     /// The ids of the audience keys that unprocessed envelopes in the inbox still need.
-    fn find_needed_audiences(&self, consortium: &ConsortiumId, log: &LogId) -> Result<BTreeSet<AudienceId>> {
+    fn find_audiences_of_unprocessed_envelopes(
+        &self,
+        consortium: &ConsortiumId,
+        log: &LogId,
+    ) -> Result<BTreeSet<AudienceId>> {
         let waiting = inbox::scan(&self.db, self.logs.log_number(log)?).map(|row| row.map(|(index, _)| index));
         let mut awaited = BTreeSet::new();
         for indexes in waiting.collect::<Result<Vec<_>>>()?.chunks(LEAVES_PER_READ) {

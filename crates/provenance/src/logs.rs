@@ -293,7 +293,7 @@ impl Logs {
         if found.is_some() || !self.db.is_read_only() {
             return Ok(found);
         }
-        let numbers = load_numbers(&self.db)?;
+        let numbers = load_log_numbers(&self.db)?;
         let found = find(&numbers);
         *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = numbers;
         Ok(found)
@@ -405,13 +405,13 @@ impl Logs {
     }
 
     /// Reads the numbers of the logs again, after a repair has added one.
-    pub(crate) fn reload_numbers(&self) -> Result<()> {
-        *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = load_numbers(&self.db)?;
+    pub(crate) fn reload_log_numbers(&self) -> Result<()> {
+        *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = load_log_numbers(&self.db)?;
         Ok(())
     }
 }
 
-pub(crate) fn load_numbers(db: &Db) -> Result<BTreeMap<LogId, LogNumber>> {
+pub(crate) fn load_log_numbers(db: &Db) -> Result<BTreeMap<LogId, LogNumber>> {
     Ok(load_records(db)?.into_iter().map(|record| (record.id, LogNumber(record.number))).collect())
 }
 

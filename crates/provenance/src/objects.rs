@@ -15,14 +15,14 @@ use crate::catalog::{ChangeKind, VersionDetails, extracts, feed};
 use crate::db::{Batch, StoredBytes, decode_row};
 use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
-use crate::record::time_key;
+use crate::record::object_time_index_key;
 use crate::schema::{Cf, Key, LogNumber};
 
 /// Deprecated name of [`ObjectStatus`]. Not a type alias, so that its variants can still be imported.
 pub use crate::record::ObjectStatus as ObjectStanding;
 pub use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 pub use handle::Objects;
-pub(crate) use handle::payload_context;
+pub(crate) use handle::payload_encryption_context;
 pub(crate) use payload::EnvelopeKey;
 pub use payload::{NewPayload, PayloadWriter};
 pub use payload_reader::PayloadReader;
@@ -151,7 +151,7 @@ impl Objects {
 
         // Write the tombstone, without its encryption key's id and handling rules, and report the change.
         let cleared = ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record };
-        put_record_and_change(batch, &key, before, &cleared)
+        put_record_and_update_feed(batch, &key, before, &cleared)
     }
 
     pub(crate) fn encrypt_objects_and_persist_keys(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
@@ -159,7 +159,7 @@ impl Objects {
         let mut encrypted = Vec::with_capacity(objects.len());
         for NewObject { mut record, mut payload, observables } in objects {
             let entry = payload.take_entry();
-            let (key, ciphertext) = self.encrypt_payload(&payload_context(&record.object), payload)?;
+            let (key, ciphertext) = self.encrypt_payload(&payload_encryption_context(&record.object), payload)?;
             record.observables = observables.iter().map(|value| truncate_observable(value).to_owned()).collect();
             let entry = Some(self.catalog.seal_details_into_entry(&key, &mut record, entry)?);
             keys.push(key);
@@ -175,7 +175,8 @@ impl Objects {
     /// Decrypts an object that is not stored under a leaf, such as a queued one.
     pub(crate) fn decrypt_object(&self, object: EncryptedObject) -> Result<Zeroizing<Vec<u8>>> {
         let id = object.record.data_key.ok_or(StoreError::Erased)?;
-        self.open_ciphertext(id, &payload_context(&object.record.object), object.ciphertext)?.into_bytes()
+        self.open_decrypting_reader(id, &payload_encryption_context(&object.record.object), object.ciphertext)?
+            .into_bytes()
     }
 
     /// Removes and returns a stored object, so that it can be stored under a new leaf index.
@@ -199,7 +200,7 @@ impl Objects {
             record.title = details.title;
             record.observables = details.observables;
         }
-        self.catalog.apply_fork_status(record)
+        self.catalog.mark_held_if_after_fork(record)
     }
 
     /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::can_decrypt_with`].
@@ -207,7 +208,7 @@ impl Objects {
         let (Some(id), Some(ciphertext)) = (record.data_key, self.db.get_stored_bytes(Cf::Payload, key)?) else {
             return Ok(record.data_key);
         };
-        Ok(self.can_decrypt_with(id, &payload_context(&record.object), ciphertext)?.then_some(id))
+        Ok(self.can_decrypt_with(id, &payload_encryption_context(&record.object), ciphertext)?.then_some(id))
     }
 }
 
@@ -239,7 +240,7 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
         let record =
             ObjectRecord { object: ObjectRef { index: *index, ..object.record.object }, ..object.record.clone() };
         batch.put_stored_bytes(Cf::Payload, key, &object.ciphertext)?;
-        batch.put(Cf::ObjectByTime, time_key(key, &record), []);
+        batch.put(Cf::ObjectByTime, object_time_index_key(key, &record), []);
         batch.put_row(Cf::Object, key, &record);
         changes.extend(ChangeKind::from_record(&record).map(|kind| (kind, key, record.stored)));
         entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
@@ -251,11 +252,11 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
 
 /// Changes a record's status. The caller holds the commit lock.
 pub(crate) fn put_status(batch: &mut Batch<'_>, key: &Key, record: ObjectRecord, standing: ObjectStatus) -> Result<()> {
-    put_record_and_change(batch, key, ChangeKind::from_record(&record), &ObjectRecord { standing, ..record })
+    put_record_and_update_feed(batch, key, ChangeKind::from_record(&record), &ObjectRecord { standing, ..record })
 }
 
 /// Writes a record, and adds to the change feed if its state there is no longer `before`.
-fn put_record_and_change(
+fn put_record_and_update_feed(
     batch: &mut Batch<'_>,
     key: &Key,
     before: Option<ChangeKind>,
@@ -272,7 +273,7 @@ fn put_record_and_change(
 pub(crate) fn delete_record_and_derived_rows(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
     extracts::delete_version_extracts(batch, record);
     batch.delete(Cf::Object, key);
-    batch.delete(Cf::ObjectByTime, time_key(key, record));
+    batch.delete(Cf::ObjectByTime, object_time_index_key(key, record));
     entry::delete_version_entry(batch, key)
 }
 

@@ -13,7 +13,7 @@ use crate::envelopes::Envelopes;
 use crate::error::{Result, StoreError};
 use crate::logs::{HEAD_PENDING, Logs, StoredHead};
 use crate::objects::{EncryptedObject, put_objects};
-use crate::queues::{Delivery, delivery_number, outbox_key, statements};
+use crate::queues::{Delivery, compute_leaf_outbox_number, outbox_key, statements};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
@@ -229,7 +229,7 @@ impl Store {
         }
 
         // Store what the leaves stand for, such as their records and documents.
-        put_leaf_contents(&mut batch, number, first, leaves)?;
+        put_leaves_objects_and_data(&mut batch, number, first, leaves)?;
 
         // What is now in the log leaves its queue in the same commit, so that it is never appended twice. Statements,
         // such as receipts for other hubs, have a queue of their own.
@@ -239,7 +239,7 @@ impl Store {
         }
 
         // Mark the head as not yet signed, along with what a recovery would need to undo this flush.
-        batch.put_row(Cf::Head, pending_key(number), &PendingRow::for_flush(head, first, leaves));
+        batch.put_row(Cf::Head, pending_head_row_key(number), &PendingRow::for_flush(head, first, leaves));
 
         // Update the cached edge of the tree only once the commit has succeeded.
         batch.commit()?;
@@ -251,12 +251,12 @@ impl Store {
         let number = self.logs.log_number(log)?;
         let mut batch = self.db.new_batch();
         Logs::put_head_and_checkpoint(&mut batch, number, note);
-        batch.delete(Cf::Head, pending_key(number));
+        batch.delete(Cf::Head, pending_head_row_key(number));
         batch.commit()
     }
 
     pub(crate) fn read_pending_head(&self, number: LogNumber) -> Result<Option<PendingRow>> {
-        self.db.get_row(Cf::Head, pending_key(number))
+        self.db.get_row(Cf::Head, pending_head_row_key(number))
     }
 
     /// Returns the state of the first idempotency key, if all of them were already accepted.
@@ -284,7 +284,7 @@ impl Store {
     }
 
     /// Drops queued confirmations of other logs (HEADS leaves) before the writer starts, as they would conflict with newer ones.
-    pub(crate) fn delete_queued_heads(&self) -> Result<()> {
+    pub(crate) fn delete_queued_log_confirmations(&self) -> Result<()> {
         let mut queued = self.load_queued_appends()?;
         queued.retain(|(_, intake)| intake.leaves.iter().all(|leaf| leaf.entry.leaf.kind == LeafKind::Heads));
         if queued.is_empty() {
@@ -314,7 +314,7 @@ impl Store {
 }
 
 /// Writes the objects and all other data of consecutive leaves.
-fn put_leaf_contents(
+fn put_leaves_objects_and_data(
     batch: &mut Batch<'_>,
     number: LogNumber,
     first: LeafIndex,
@@ -365,7 +365,7 @@ pub(crate) fn put_leaf_data(
     // Queue the direct deliveries to single hubs. They were prepared before the leaf had an index, so fill it in.
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };
-        batch.put_row(Cf::Outbox, outbox_key(&delivery.to, delivery_number(number, index, row)), &delivery);
+        batch.put_row(Cf::Outbox, outbox_key(&delivery.to, compute_leaf_outbox_number(number, index, row)), &delivery);
     }
 
     // Point the idempotency key at the leaf, so that a retried publish finds it instead of appending another.
@@ -375,6 +375,6 @@ pub(crate) fn put_leaf_data(
     Ok(())
 }
 
-pub(crate) fn pending_key(number: LogNumber) -> Key {
+pub(crate) fn pending_head_row_key(number: LogNumber) -> Key {
     Key::from_log(number).append_byte(HEAD_PENDING)
 }

@@ -28,7 +28,7 @@ impl Store {
             return records;
         }
 
-        let evidence = self.logs.prefetch_evidence();
+        let evidence = self.logs.prefetch_fork_evidence();
         let current: Vec<ObjectRecord> =
             uuids.iter().filter_map(|uuid| self.catalog.current(uuid).ok()?.live()).collect();
         let keys = current.iter().filter_map(|record| self.logs.object_key(&record.object).ok());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Db, decode_numbered, reserve_number};
+use crate::db::{Db, decode_row_with_key_number, reserve_number};
 use crate::error::Result;
 use crate::keys::Keys;
 use crate::logs::{Logs, inbox};
@@ -128,7 +128,7 @@ impl Queues {
     ) -> Result<Vec<(QueueNumber, Delivery)>> {
         let start = outbox_key(hub, first.0);
         let rows = self.db.scan(Cf::Outbox, hub.as_bytes(), Some(start.as_ref())).take(limit);
-        rows.map(|row| decode_numbered(Cf::Outbox, row?, QueueNumber)).collect()
+        rows.map(|row| decode_row_with_key_number(Cf::Outbox, row?, QueueNumber)).collect()
     }
 
     /// Counts up to `limit` deliveries, without keeping them in memory.
@@ -166,7 +166,7 @@ impl Queues {
 
     fn read_outbox(&self, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
         let rows = self.db.scan(Cf::Outbox, prefix, None).take(limit);
-        rows.map(|row| decode_numbered(Cf::Outbox, row?, QueueNumber)).collect()
+        rows.map(|row| decode_row_with_key_number(Cf::Outbox, row?, QueueNumber)).collect()
     }
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn outbox_key(hub: &HubId, number: u64) -> Key {
 }
 
 /// The outbox number of a leaf's delivery. It is above all counter values, distinct per log generation, and ascends by leaf.
-pub(crate) fn delivery_number(log: LogNumber, index: LeafIndex, row: u64) -> u64 {
+pub(crate) fn compute_leaf_outbox_number(log: LogNumber, index: LeafIndex, row: u64) -> u64 {
     const BY_LEAF: u64 = 1 << 63;
     const LOG_BITS: u32 = 10;
     const INDEX_BITS: u32 = 41;

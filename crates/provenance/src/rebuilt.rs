@@ -7,7 +7,7 @@ use crate::db::decode_row;
 use crate::error::{Result, StoreError};
 use crate::objects::{delete_record_and_derived_rows, put_objects};
 use crate::own_log::{PublishKey, PublishState};
-use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, time_key};
+use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, object_time_index_key};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -30,7 +30,7 @@ impl Store {
         }
 
         let mut batch = self.db.new_batch();
-        batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
+        batch.put(Cf::ObjectByTime, object_time_index_key(&key, &record), []);
         batch.put_row(Cf::Object, &key, &record);
         // Followers learn both that the version exists, and that it is not served.
         let changes = [ChangeKind::Stored, ChangeKind::Withdrawn].map(|kind| (kind, &key, record.stored));

@@ -104,7 +104,7 @@ impl Store {
         for object in &objects {
             self.objects.delete_replaced_records(&mut batch, &object.record.object)?;
         }
-        self.envelopes.put_relayed(&mut batch, envelopes)?;
+        self.envelopes.put_new_relayed_envelopes(&mut batch, envelopes)?;
         // Insert after all deletions, which could otherwise remove postings that a new version shares.
         self.put_received_objects(&mut batch, &objects)?;
 
@@ -178,7 +178,7 @@ impl Store {
             }
 
             // An envelope that can be recreated from its object need not be stored.
-            let source = self.take_envelope_source(reception, has_identity)?;
+            let source = self.take_envelope_reencryption_data(reception, has_identity)?;
             let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spool_if_large(bytes)? };
             envelopes.push(RelayedEnvelope { digest, expires, bytes, source });
         }
@@ -186,7 +186,7 @@ impl Store {
     }
 
     /// Takes what is needed to recreate a leaf's envelope from its object; `None` if that is not possible.
-    fn take_envelope_source(
+    fn take_envelope_reencryption_data(
         &self,
         reception: &mut ProcessedLeaf,
         has_identity: bool,

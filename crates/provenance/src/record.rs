@@ -151,6 +151,6 @@ pub(crate) enum EncryptedItem {
 }
 
 /// Key of [`Cf::ObjectByTime`](crate::schema::Cf::ObjectByTime).
-pub(crate) fn time_key(key: &Key, record: &ObjectRecord) -> Key {
+pub(crate) fn object_time_index_key(key: &Key, record: &ObjectRecord) -> Key {
     Key::from_number(record.stored.0).append(key.as_ref())
 }

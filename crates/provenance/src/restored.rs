@@ -17,10 +17,10 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::objects::put_objects;
 use crate::own_log::{
-    CLOSED, DurableAppend, LeafUndoRecord, PendingRow, PreparedLeaf, PublishKey, PublishState, pending_key,
+    CLOSED, DurableAppend, LeafUndoRecord, PendingRow, PreparedLeaf, PublishKey, PublishState, pending_head_row_key,
     put_leaf_data,
 };
-use crate::queues::{Delivery, delivery_number, statements};
+use crate::queues::{Delivery, compute_leaf_outbox_number, statements};
 use crate::record::{ObjectRecord, QueueNumber};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
@@ -244,7 +244,7 @@ impl Store {
     fn commit_truncation(&self, mut batch: Batch<'_>, log: LogNumber, size: TreeSize, end: TreeSize) -> Result<()> {
         self.logs.truncate_bundles(&mut batch, log, size.0..end.0)?;
         let edges = self.logs.load_edges(log)?.truncate(&self.db, &mut batch, log, size)?;
-        batch.delete(Cf::Head, pending_key(log));
+        batch.delete(Cf::Head, pending_head_row_key(log));
         batch.commit().map(|()| self.logs.cache_edge_tiles(log, edges))
     }
 
@@ -418,7 +418,8 @@ impl Store {
         number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, Vec<Delivery>>> {
-        let number_range = delivery_number(number, first, 0)..delivery_number(number, LeafIndex(u64::MAX), 0);
+        let number_range =
+            compute_leaf_outbox_number(number, first, 0)..compute_leaf_outbox_number(number, LeafIndex(u64::MAX), 0);
         let mut deliveries: BTreeMap<LeafIndex, Vec<Delivery>> = BTreeMap::new();
         for row in self.db.scan(Cf::Outbox, &[], None) {
             let (key, value) = row?;

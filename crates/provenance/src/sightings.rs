@@ -59,14 +59,14 @@ impl RowKind {
         Key::from_bytes(&[self as u8]).append(rest)
     }
 
-    fn due_key(name: &SightingName) -> Key {
+    fn due_sighting_row_key(name: &SightingName) -> Key {
         Self::Due.key(name.event.as_bytes()).append(name.uuid.as_bytes())
     }
 }
 
 impl NewSighting {
     /// The key of the row that finds this sighting by its UUID.
-    fn lookup_key(&self) -> Key {
+    fn uuid_index_row_key(&self) -> Key {
         RowKind::Place.key(self.name.uuid.as_bytes())
     }
 
@@ -97,7 +97,7 @@ impl Sightings {
         for sighting in new {
             // A duplicate may be earlier in this call, and so not yet committed, or already in the database.
             let name = &sighting.name;
-            if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, sighting.lookup_key())? {
+            if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, sighting.uuid_index_row_key())? {
                 continue;
             }
 
@@ -148,19 +148,22 @@ impl Sightings {
     pub fn sightings_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<SightingName>> {
         let start = RowKind::Place.key(from.as_bytes());
         let rows = self.db.scan(Cf::Sighting, &[RowKind::Place as u8], Some(start.as_ref())).take(limit);
-        rows.map(|row| parse_sighting_name(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
+        rows.map(|row| parse_event_and_sighting_uuids(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" }))
+            .collect()
     }
 
     /// Up to `limit` sightings that are not yet shared with other hubs, by event.
     pub fn sightings_due(&self, limit: usize) -> Result<Vec<SightingName>> {
         let rows = self.db.scan(Cf::Sighting, &[RowKind::Due as u8], None).take(limit);
-        let name = |key: &[u8]| parse_sighting_name(key.get(1..)?);
+        let name = |key: &[u8]| parse_event_and_sighting_uuids(key.get(1..)?);
         rows.map(|row| name(&row?.0).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Marks sightings as no longer due for sharing.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
-        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, RowKind::due_key(name))))
+        self.db.write(|batch| {
+            names.iter().for_each(|name| batch.delete(Cf::Sighting, RowKind::due_sighting_row_key(name)))
+        })
     }
 
     /// Deletes a sighting.
@@ -214,8 +217,11 @@ impl Sightings {
         while let Some(start) = from.map(|from| RowKind::Sighting.key(&from.to_be_bytes()))
             && let Some(row) = self.db.scan(Cf::Sighting, &[RowKind::Sighting as u8], Some(start.as_ref())).next()
         {
-            let name =
-                row?.0.get(1..).and_then(parse_sighting_name).ok_or(StoreError::Inconsistent { what: "sighting" })?;
+            let name = row?
+                .0
+                .get(1..)
+                .and_then(parse_event_and_sighting_uuids)
+                .ok_or(StoreError::Inconsistent { what: "sighting" })?;
             from = u128::from_be_bytes(name.event.0).checked_add(1);
             events.push(name.event);
         }
@@ -259,21 +265,21 @@ fn put_and_evict_over_quota(
     }
 
     batch.put(Cf::Sighting, RowKind::Sighting.key(&row_key), &sighting.sighting);
-    batch.put(Cf::Sighting, sighting.lookup_key(), &row_key);
-    batch.put(Cf::Sighting, RowKind::due_key(&sighting.name), []);
+    batch.put(Cf::Sighting, sighting.uuid_index_row_key(), &row_key);
+    batch.put(Cf::Sighting, RowKind::due_sighting_row_key(&sighting.name), []);
     true
 }
 
 fn delete_sighting_rows(batch: &mut Batch<'_>, row_key: &[u8]) {
     batch.delete(Cf::Sighting, RowKind::Sighting.key(row_key));
-    if let Some(name) = parse_sighting_name(row_key) {
+    if let Some(name) = parse_event_and_sighting_uuids(row_key) {
         batch.delete(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()));
-        batch.delete(Cf::Sighting, RowKind::due_key(&name));
+        batch.delete(Cf::Sighting, RowKind::due_sighting_row_key(&name));
     }
 }
 
 /// Extracts the event UUID from the start of a row key, and the sighting UUID from its end.
-fn parse_sighting_name(key: &[u8]) -> Option<SightingName> {
+fn parse_event_and_sighting_uuids(key: &[u8]) -> Option<SightingName> {
     Some(SightingName { event: ObjectUuid(*key.first_chunk()?), uuid: ObjectUuid(*key.last_chunk()?) })
 }
 

@@ -16,7 +16,7 @@ use crate::erasure::DataKeys;
 use crate::error::{Result, StoreError};
 use crate::fence::Fence;
 use crate::keys::Keys;
-use crate::logs::{Logs, load_numbers};
+use crate::logs::{Logs, load_log_numbers};
 use crate::objects::Objects;
 use crate::policies::Policies;
 use crate::postgres::KeySlots;
@@ -67,7 +67,7 @@ impl Store {
         let db = Arc::new(db);
 
         // These two depend on no other part. Rows refer to a log by a short number, so load that mapping.
-        let logs = Arc::new(Logs { db: db.clone(), numbers: load_numbers(&db)?.into(), edges: Mutex::default() });
+        let logs = Arc::new(Logs { db: db.clone(), numbers: load_log_numbers(&db)?.into(), edges: Mutex::default() });
         let keys = Arc::new(Keys {
             db: db.clone(),
             data_keys: OnceLock::new(),
@@ -194,7 +194,7 @@ impl Store {
     pub fn after_restore(&self, dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
         let Some(databases) = self.db.postgres_databases() else { return DataKeys::after_restore(dir, handle) };
         let slots = KeySlots::new(databases);
-        if slots.are_restored()? {
+        if slots.are_restored_from_backup()? {
             handle()?;
             slots.set_restored(false)?;
         }

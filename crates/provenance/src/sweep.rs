@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::db::{PiecesId, PiecesRef, decode_row, split_large_key};
+use crate::db::{PiecesId, PiecesRef, decode_row, split_large_value_key};
 use crate::error::Result;
 use crate::own_log::{DurableAppend, PreparedLeaf};
 use crate::schema::{Cf, prefix_end, range_end};
@@ -56,7 +56,7 @@ impl Store {
         let mut batch = self.db.new_batch();
         for row in self.db.scan(Cf::Large, &[], None) {
             let (key, value) = row?;
-            match (split_large_key(&key), decode_row::<PiecesRef>(Cf::Large, &value)) {
+            match (split_large_value_key(&key), decode_row::<PiecesRef>(Cf::Large, &value)) {
                 (Some(_), Ok(pieces)) if self.has_all_pieces(&pieces) => {}
                 (Some((cf, key)), Ok(_)) => batch.delete_stored_bytes(cf, key)?,
                 // The next start deletes any pieces that this row referred to.

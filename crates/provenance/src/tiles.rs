@@ -43,7 +43,7 @@ impl Store {
     pub fn write_tiles(&self, log: &LogId, directory: &Path) -> Result<TileExport> {
         let head = self.find_newest_complete_head(log)?;
         let size = head.head.size;
-        self.check_earlier_export(log, &directory.join(CHECKPOINT), &head)?;
+        self.check_earlier_export_is_prefix(log, &directory.join(CHECKPOINT), &head)?;
         self.claim_export_directory(log, &directory.join(ORIGIN))?;
 
         let mut files = TileFileWriter { directory, written: 0, kept: 0, folders: BTreeSet::new() };
@@ -103,7 +103,7 @@ impl Store {
     }
 
     /// Fails unless an earlier export is a prefix of this log, so that tiles of two histories are never mixed.
-    fn check_earlier_export(&self, log: &LogId, checkpoint: &Path, head: &StoredHead) -> Result<()> {
+    fn check_earlier_export_is_prefix(&self, log: &LogId, checkpoint: &Path, head: &StoredHead) -> Result<()> {
         let Ok(note) = std::fs::read_to_string(checkpoint) else { return Ok(()) };
         if let Ok((earlier, _)) = SignedCheckpoint::claims(&note)
             && earlier.origin.as_str() == self.logs.log(log)?.origin

@@ -249,7 +249,7 @@ fn verify_copy(
 ) -> Result<MigrationTotals, MigrateError> {
     let mut done = MigrationTotals::default();
     for part in MigrationPart::all() {
-        verify_part(source, target, part, &mut done, progress)?;
+        verify_copied_store_part(source, target, part, &mut done, progress)?;
     }
     Ok(done)
 }
@@ -259,7 +259,7 @@ fn verify_copy(
 ///
 /// This runs before the source is retired, so a bad copy loses nothing. The rows are added to `done`, the running
 /// totals of all parts.
-fn verify_part(
+fn verify_copied_store_part(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
     part: MigrationPart,

@@ -22,7 +22,10 @@ pub(crate) fn parse_members(value: AnyRef<'_>, tag: Tag) -> Result<Vec<AnyRef<'_
 }
 
 /// The content of `SEQUENCE { type OBJECT IDENTIFIER, content [0] EXPLICIT ANY }`, if it has this type.
-pub(crate) fn parse_content(value: AnyRef<'_>, expected: ObjectIdentifier) -> Result<AnyRef<'_>, TimestampError> {
+pub(crate) fn parse_content_of_expected_type(
+    value: AnyRef<'_>,
+    expected: ObjectIdentifier,
+) -> Result<AnyRef<'_>, TimestampError> {
     let [kind, wrapped] = parse_members(value, Tag::Sequence)?[..] else { return Err(TimestampError::Malformed) };
     match parse_members(wrapped, CONTEXT_0)?[..] {
         [content] if kind.decode_as::<ObjectIdentifier>()? == expected => Ok(content),

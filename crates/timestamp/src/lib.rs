@@ -34,7 +34,7 @@ pub fn response_path(log: &LogId, size: TreeSize) -> String {
 }
 
 /// Parses the path of a time-stamp response in an audit bundle.
-pub fn parse_path(text: &str) -> Option<(LogId, TreeSize)> {
+pub fn parse_response_path(text: &str) -> Option<(LogId, TreeSize)> {
     let (log, size) = text.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".tsr")?.split_once('/')?;
     let log = LogId::from_hex(log).ok()?;
     let size = TreeSize(size.parse().ok()?);
@@ -78,7 +78,7 @@ impl TimestampToken {
         // A response is a status, followed by a token if the request was granted (RFC 3161 section 2.4.2).
         let response = parse_members(AnyRef::from_der(response)?, Tag::Sequence)?;
         let [status, token @ ..] = &response[..] else { return Err(TimestampError::Malformed) };
-        check_status(*status)?;
+        require_granted_status(*status)?;
         let [token] = token else { return Err(TimestampError::Malformed) };
         let (info, signer) = signature::parse_and_verify_token(*token)?;
         Self::from_signed_info(info, signer)
@@ -99,7 +99,7 @@ impl TimestampToken {
 
         // The nonce is the only integer among the optional members.
         let nonce = optional.iter().find(|member| member.tag() == Tag::Integer).and_then(|n| n.decode_as().ok());
-        let time = parse_whole_seconds(*time)?;
+        let time = parse_time_truncated_to_seconds(*time)?;
         Ok(Self { time, nonce, hash: parse_algorithm(hash)?, imprint: imprint.value().to_vec(), signer })
     }
 
@@ -122,7 +122,7 @@ impl TimestampToken {
 }
 
 /// Status 0 is "granted", 1 "granted with modifications".
-fn check_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
+fn require_granted_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
     let info = parse_members(info, Tag::Sequence)?;
     let [status, details @ ..] = &info[..] else { return Err(TimestampError::Malformed) };
     let status: u8 = status.decode_as()?;
@@ -137,7 +137,7 @@ fn check_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
 }
 
 /// Parses a time and drops fractions of a second, which RFC 3161 allows but the `der` crate rejects.
-fn parse_whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
+fn parse_time_truncated_to_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
     let digits = time.value().strip_suffix(b"Z").and_then(|text| text.split(|byte| *byte == b'.').next());
     let text = [digits.ok_or(TimestampError::Malformed)?, b"Z"].concat();
     let time: GeneralizedTime = AnyRef::new(time.tag(), &text)?.decode_as()?;

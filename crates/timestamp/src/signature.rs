@@ -15,7 +15,7 @@ use webpki::{
 };
 
 use crate::TimestampError;
-use crate::asn1::{CONTEXT_0, parse_algorithm, parse_content, parse_members};
+use crate::asn1::{CONTEXT_0, parse_algorithm, parse_content_of_expected_type, parse_members};
 
 pub(crate) const SHA_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
 const SHA_384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
@@ -90,11 +90,11 @@ impl ExtendedKeyUsageValidator for SignerUsage {
 
 /// Verifies a `TimeStampToken`. Returns its encoded `TSTInfo`, and who signed it.
 pub(crate) fn parse_and_verify_token(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), TimestampError> {
-    let signed_data = parse_members(parse_content(token, SIGNED_DATA)?, Tag::Sequence)?;
+    let signed_data = parse_members(parse_content_of_expected_type(token, SIGNED_DATA)?, Tag::Sequence)?;
     let [_version, _digests, encapsulated, certificates, .., signers] = signed_data[..] else {
         return Err(TimestampError::Signature);
     };
-    let info = parse_content(encapsulated, TST_INFO)?.value();
+    let info = parse_content_of_expected_type(encapsulated, TST_INFO)?.value();
 
     // A token has exactly one signer.
     let [signer] = parse_members(signers, Tag::Set)?[..] else { return Err(TimestampError::Malformed) };

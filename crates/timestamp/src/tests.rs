@@ -90,6 +90,6 @@ fn a_refusal_is_quoted_and_a_web_page_is_not_a_response() {
 fn a_checkpoint_has_one_path() {
     let log = LogId([2; 32]);
     let size = TreeSize(300);
-    assert_eq!(parse_path(&response_path(&log, size)), Some((log, size)));
-    assert_eq!(parse_path(&format!("timestamps/{log}/300.tsr")), None);
+    assert_eq!(parse_response_path(&response_path(&log, size)), Some((log, size)));
+    assert_eq!(parse_response_path(&format!("timestamps/{log}/300.tsr")), None);
 }

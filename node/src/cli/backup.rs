@@ -228,7 +228,7 @@ fn prepare_restore_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
         }
     }
 
-    if files::marker_path(hub).exists() {
+    if files::migration_marker_path(hub).exists() {
         delete_outdated_fences(&directories)?;
     }
     Ok(lease)

@@ -39,7 +39,7 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
     let config = Config::load(path)?;
     let detectors = config.load_detectors()?;
     cresset_notify::check_key_and_certificate_files(&config.notify).map_err(ConfigError::from)?;
-    config.check_siem()?;
+    config.validate_siem_configs()?;
     let routing = config.hub.network.build_routing().map_err(ConfigError::from)?;
 
     // Collect the settings to print, validating the storage and data lake sections on the way.
@@ -62,7 +62,7 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
 
     // Check what a start needs on this machine. This comes last, so that a file that is not installed yet
     // hides no invalid setting.
-    preflight::check_startable(&config)?;
+    preflight::validate_startup_files(&config)?;
 
     let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
     output.print(&report, format_report);

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output, Table};
-use cresset_control::status::checks::{check_connections, check_deliveries};
+use cresset_control::status::checks::{build_stalled_delivery_warning, check_connections};
 use cresset_control::status::types::{PeerResponse, PeersResponse, StatusResponse};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
@@ -59,7 +59,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
         checks.extend(check_connections(peers));
     }
     if let Some(status) = status {
-        checks.extend(status.queued.iter().filter_map(check_deliveries));
+        checks.extend(status.queued.iter().filter_map(build_stalled_delivery_warning));
         checks.extend(environment::suggest_wire_version_upgrade(status));
     }
 

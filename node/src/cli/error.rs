@@ -265,15 +265,15 @@ impl NodeError {
         if json {
             return cresset_cli::print_error(true, self, self.hint().as_deref(), self.exit_code() as u8);
         }
-        let mut text = format_prefixed("error: ", &self.to_string());
-        text.extend(self.causes().map(|cause| format_prefixed("  because ", &cause)));
-        text.extend(self.hint().map(|hint| format_prefixed("hint: ", &hint)));
+        let mut text = escape_and_prefix_message("error: ", &self.to_string());
+        text.extend(self.causes().map(|cause| escape_and_prefix_message("  because ", &cause)));
+        text.extend(self.hint().map(|hint| escape_and_prefix_message("hint: ", &hint)));
         // If stderr is closed, there is nowhere to report that.
         let _ = io::stderr().lock().write_all(text.as_bytes());
     }
 }
 
-fn format_prefixed(prefix: &str, message: &str) -> String {
+fn escape_and_prefix_message(prefix: &str, message: &str) -> String {
     let cleaned: Vec<String> = message.trim_end().lines().map(escape_untrusted).collect();
     format!("{prefix}{}\n", cleaned.join("\n"))
 }

@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_millis(300);
 
 pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, output: Output) -> NodeCommandResult {
     if arguments.repair {
-        storage::require_embedded(&config.hub, "a repair")?;
+        storage::require_embedded_backend(&config.hub, "a repair")?;
     }
 
     let client = ControlClient::new(&config.api.socket);
@@ -36,7 +36,7 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
     let daemon = if arguments.repair { client.get::<FsckState>("/v1/fsck") } else { client.post("/v1/fsck", &()) };
     let report = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
-        Ok(state) => poll_daemon_check(&client, state, &bar)?,
+        Ok(state) => wait_for_daemon_fsck_report(&client, state, &bar)?,
         Err(ClientError::Unreachable { .. }) => check_or_repair_stopped_hub(config, arguments, &bar)?,
         Err(error) => return Err(error.into()),
     };
@@ -49,12 +49,14 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
 /// Whether a person has to act. After a repair, that is only for lost keys and for what needs a backup.
 fn has_unrepaired_findings(report: &FsckResponse) -> bool {
     match &report.repair {
-        Some(_) => report.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
+        Some(_) => {
+            report.findings.iter().any(|finding| finding.backup_only || finding.concerns_undecryptable_objects())
+        }
         None => !report.findings.is_empty(),
     }
 }
 
-fn poll_daemon_check(
+fn wait_for_daemon_fsck_report(
     client: &ControlClient,
     mut state: FsckState,
     bar: &ProgressBar,
@@ -119,7 +121,8 @@ fn check_or_repair_embedded_store(
     let (keys, not_decrypted) = try_open_data_keys(config)?;
     let report = if arguments.repair {
         let (store, mut repair) = scope.repair_store(&path, keys, &progress)?;
-        let discarded = if arguments.discard_unreadable { discard_unreadable(&store, &mut repair)? } else { 0 };
+        let discarded =
+            if arguments.discard_unreadable { discard_unreadable_items_and_findings(&store, &mut repair)? } else { 0 };
         build_repair_response(&store, &repair, discarded)
     } else {
         let store = Store::open(&path, &StoreOptions::default())?;
@@ -130,7 +133,7 @@ fn check_or_repair_embedded_store(
 }
 
 /// Discards the objects and documents that cannot be read, and their findings in `repair`. Returns their number.
-fn discard_unreadable(store: &Store, repair: &mut RepairOutcome) -> Result<u64, NodeError> {
+fn discard_unreadable_items_and_findings(store: &Store, repair: &mut RepairOutcome) -> Result<u64, NodeError> {
     let discarded = store.discard_unreadable()?;
     repair.left.findings.retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
     Ok(discarded.objects + discarded.documents)

@@ -2,13 +2,13 @@
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_control::status::deadlines::parse_certificate_deadline;
-use cresset_gateway::listener::{read_pem_certificates, self_signed_path};
+use cresset_gateway::listener::{read_pem_certificates, self_signed_certificate_path};
 
 use crate::config::Config;
 
 /// Reads the certificate files of the listeners that use TLS.
 pub(super) fn read_certificate_deadlines(config: &Config) -> Vec<Deadline> {
-    let self_signed = self_signed_path(&config.gateway_state_dir());
+    let self_signed = self_signed_certificate_path(&config.gateway_state_dir());
     let listeners = [
         ("[national]", config.national.listen.is_some(), &config.national.certificate),
         ("[console]", config.console.listen.is_some() && !config.console.is_plain_http(), &config.console.certificate),

@@ -61,13 +61,13 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
         MigrationTarget::Postgres => (&disk, &database),
         MigrationTarget::Embedded => (&database, &disk),
     };
-    files::check_movable(hub, source, target)?;
+    files::check_state_files_movable(hub, source, target)?;
 
     let (totals, file_count) = match move_store(hub, lease, to) {
         Ok(totals) => (totals, files::move_files(hub, source, target)?),
         // An earlier run moved the store. Its files may follow only if that was to this target.
         Err(MigrateError::AlreadyMoved) if has_store(hub, lease, to) => {
-            (MigrationTotals::default(), files::resume_move(hub, source, target)?)
+            (MigrationTotals::default(), files::resume_interrupted_file_move(hub, source, target)?)
         }
         Err(error) => return Err(error.into()),
     };

@@ -158,7 +158,7 @@ fn restore_files(
 
     // This marker shows that an empty database was lost, and is not new. Write it first: a daemon that found the other files
     // without it would start the log from scratch.
-    data_dir.mark_log_begun(&data_dir.load_manifest()?.value().origin)?;
+    data_dir.mark_log_generation_signed(&data_dir.load_manifest()?.value().origin)?;
 
     restore_encryption_keys(data_dir, keys, file)?;
     install_welcome_bundle(data_dir, keys, arguments)

@@ -67,7 +67,8 @@ pub(crate) fn run_hub_daemon(config_file: &Path, config: Config, arguments: &Run
         DataDir::new(&config.hub).create_directories()?;
     }
     let keys =
-        KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::build_command))?.to_combined_store();
+        KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::build_signer_process_command))?
+            .to_combined_store();
 
     // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
     if let Ok(chain) = DataDir::new(&config.hub).load_roster_chain(system_clock()(), &Verifier) {
@@ -110,7 +111,7 @@ async fn run_hub_with_restarts(
             Ok(StopReason::Failed(error)) => return Err(error),
             Ok(StopReason::Reload(next)) => state.switch_config(*next),
             Ok(StopReason::LeaseLost(reason)) => state.record_lost_lease(&reason),
-            Ok(StopReason::DiskIsBack) => state.record_disk_recovery(started.elapsed()),
+            Ok(StopReason::DiskIsBack) => state.log_recovery_and_update_backoff(started.elapsed()),
             Ok(StopReason::NextGeneration) => {
                 tracing::info!("the roster lists the next generation of this log: starting with it")
             }
@@ -155,15 +156,15 @@ impl RestartState {
     }
 
     /// Backs off if the disk keeps failing soon after each restart.
-    fn record_disk_recovery(&mut self, uptime: Duration) {
+    fn log_recovery_and_update_backoff(&mut self, uptime: Duration) {
         tracing::warn!("the disk works again after an error: reopening the database");
-        self.reopen_pause = next_reopen_pause(self.reopen_pause, uptime);
+        self.reopen_pause = next_database_reopen_delay(self.reopen_pause, uptime);
     }
 }
 
 /// Returns the pause before the database is next reopened. A bad sector soon fails again, so back off and serve the
 /// stored data in between.
-fn next_reopen_pause(pause: Duration, uptime: Duration) -> Duration {
+fn next_database_reopen_delay(pause: Duration, uptime: Duration) -> Duration {
     let failed_again_soon = uptime < pause + REOPENED_IN_VAIN;
     if failed_again_soon { (pause * 2).clamp(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX) } else { Duration::ZERO }
 }
@@ -303,7 +304,7 @@ async fn run_node(
         reason = standby::wait_for_lease_loss(backend) => StopReason::LeaseLost(reason),
 
         // The member list now gives this hub a new log to write.
-        () = succession::wait_until_listed(lifecycle) => StopReason::NextGeneration,
+        () = succession::wait_for_next_generation_listing(lifecycle) => StopReason::NextGeneration,
 
         // A local database must be reopened once its disk works again after an error.
         () = repair::wait_for_disk_recovery(lifecycle, reopen_pause), if is_embedded => StopReason::DiskIsBack,
@@ -316,7 +317,7 @@ async fn run_node(
     };
 
     // Let open requests finish before the node stops.
-    announce_stop(&stop_reason, role);
+    announce_stop_or_reload(&stop_reason, role);
     tasks.shut_down(stop_reason.drain_deadline()).await;
     node.stop().await;
     tracing::info!("the hub has stopped");
@@ -324,7 +325,7 @@ async fn run_node(
 }
 
 /// Tells systemd and the monitoring that the hub is about to exit or to start again.
-fn announce_stop(reason: &StopReason, role: &watch::Sender<ProcessRole>) {
+fn announce_stop_or_reload(reason: &StopReason, role: &watch::Sender<ProcessRole>) {
     let will_exit = matches!(reason, StopReason::Asked | StopReason::Failed(_));
     notify_systemd(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(ProcessRole::Changing);

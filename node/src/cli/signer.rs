@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::cli::error::{NodeCommandResult, NodeError};
 
 /// The command that starts the signer. `/proc/self/exe` is the running binary, even after an upgrade has replaced the file.
-pub(super) fn build_command() -> Command {
+pub(super) fn build_signer_process_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("cresset").arg("signer");
     command

@@ -79,7 +79,7 @@ async fn a_transfer_without_its_partner_shows_with_the_cause() {
     let section = serde_json::from_value(json!({ "partner": "north", "directory": "/nowhere" })).unwrap();
     let transfers = Arc::new(TransferService::new(&bench.context, &node.services, &[], &[section]));
     let site = Arc::new(ConsoleSite::new(&bench.context, None, Layout::default()));
-    let pages = cresset_ui::build_guarded_router(&site, transfers.clone().pages(), Router::new());
+    let pages = cresset_ui::build_session_protected_router(&site, transfers.clone().pages(), Router::new());
     node.control.status.targets.register(&(transfers.clone() as Arc<dyn HubFeature>));
 
     let stop = CancellationToken::new();

@@ -45,16 +45,16 @@ const NAMES: [&[&str]; 4] = [
 ];
 
 /// The file which says that the hub of this data directory is in PostgreSQL.
-pub(crate) fn marker_path(config: &HubConfig) -> PathBuf {
+pub(crate) fn migration_marker_path(config: &HubConfig) -> PathBuf {
     config.data_dir.join(MARKER)
 }
 
 pub(crate) fn write_migration_marker(config: &HubConfig) -> Result<(), DataDirError> {
-    if marker_path(config).exists() {
+    if migration_marker_path(config).exists() {
         return Ok(());
     }
     data_dir::create_private_directory(&config.data_dir)?;
-    data_dir::write_atomically(&marker_path(config), MARKER_TEXT)
+    data_dir::write_atomically(&migration_marker_path(config), MARKER_TEXT)
 }
 
 pub(crate) fn remove_migration_marker(config: &HubConfig) -> Result<(), DataDirError> {
@@ -85,7 +85,7 @@ pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) ->
 /// Moves the files from `init` and `enrol` into a database that has no hub yet. This happens at most once per data directory.
 pub(super) fn move_into_empty_database(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
     require_same_hub(config, database)?;
-    if has_hub_manifest(config, database)? || marker_path(config).exists() {
+    if has_hub_manifest(config, database)? || migration_marker_path(config).exists() {
         return Ok(write_migration_marker(config)?);
     }
     let files = StateFileSet::load(config, &StorageBackend::Embedded)?;
@@ -95,7 +95,7 @@ pub(super) fn move_into_empty_database(config: &HubConfig, database: &StorageBac
 }
 
 /// Checks that the files can be moved. Call it before moving the store.
-pub(crate) fn check_movable(
+pub(crate) fn check_state_files_movable(
     config: &HubConfig,
     source: &StorageBackend,
     target: &StorageBackend,
@@ -126,7 +126,7 @@ pub(crate) fn move_files(
 }
 
 /// Finishes an interrupted [`move_files`]. The target may have run since, so its files are never overwritten.
-pub(crate) fn resume_move(
+pub(crate) fn resume_interrupted_file_move(
     config: &HubConfig,
     source: &StorageBackend,
     target: &StorageBackend,
@@ -205,7 +205,7 @@ impl StateFileSet {
 fn state_directories(config: &HubConfig, backend: &StorageBackend) -> [StateDirectory; 4] {
     [
         backend.roster_directory(config),
-        backend.national_directory(config),
+        backend.gateway_state_directory(config),
         backend.fence_directory(config),
         backend.keys_directory(config),
     ]

@@ -91,7 +91,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
         cresset_control::export::types::ExportRequest { directory: bundle.display().to_string(), ..Default::default() };
     control.export.export_bundle(request).await.unwrap();
     let path = stored().remove(0);
-    let (_, size) = cresset_timestamp::parse_path(&path).unwrap();
+    let (_, size) = cresset_timestamp::parse_response_path(&path).unwrap();
     let note = std::fs::read_to_string(bundle.join(format!("logs/{}/checkpoints/{:015}", log.id, size.0))).unwrap();
     let text: String = note.split_inclusive('\n').take(3).collect();
     assert!(openssl.is_valid_response(&std::fs::read(bundle.join(path)).unwrap(), text.as_bytes()));

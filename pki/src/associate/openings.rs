@@ -65,7 +65,7 @@ pub(super) fn decrypt_backups_into_bundle(arguments: &OpeningsArguments) -> Resu
     if leaves.is_empty() {
         return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed: unreadable });
     }
-    let file_count = bundle.write_owner_bundle(&log, &leaves, &arguments.out)?;
+    let file_count = bundle.rewrite_bundle_as_log_owner(&log, &leaves, &arguments.out)?;
 
     let lines = vec![
         format!("Opened {} records of {} out of {backups} backups.", leaves.len(), hub.domain),
@@ -176,7 +176,12 @@ impl AuditBundleDirectory {
     /// Rewrites another hub's audit export (bundle) into `out`, as if the owner of `log` had made it. Every bundle
     /// has the public records of all logs, but private records only for its own. So this drops the real exporter's
     /// private records and adds the `decrypted` ones, which are keyed by log position. Returns the number of files.
-    fn write_owner_bundle(&self, log: &LogId, decrypted: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
+    fn rewrite_bundle_as_log_owner(
+        &self,
+        log: &LogId,
+        decrypted: &BTreeMap<u64, BackedUpLeaf>,
+        out: &Path,
+    ) -> Result<usize> {
         let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
 
         // Find the log of the hub that really made this bundle, unless that is the audited log itself.

@@ -44,7 +44,7 @@ pub(super) fn format_officer(officer: &Officer) -> String {
 }
 
 /// Formats the consortium id as lines of digit groups, for reading aloud.
-pub(super) fn format_spoken_id(id: &ConsortiumId) -> Vec<String> {
+pub(super) fn format_id_for_reading_aloud(id: &ConsortiumId) -> Vec<String> {
     spoken_groups(id).chunks(GROUPS_PER_LINE).map(|groups| groups.join(" ")).collect()
 }
 
@@ -101,7 +101,7 @@ pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
     let (first_half, second_half) = hex.split_at(hex.len() / 2);
     lines.push(format!("  {first_half}"));
     lines.push(format!("  {second_half}"));
-    lines.extend(format_spoken_id(&id).iter().map(|groups| format!("  {groups}")));
+    lines.extend(format_id_for_reading_aloud(&id).iter().map(|groups| format!("  {groups}")));
     lines.extend(render_qr_code(&id, QrBackground::Paper));
 
     // The fingerprints of what was created, and the officers, who hold the keys that sign member lists.

@@ -11,10 +11,10 @@ use super::step::{STEP_BYTES_MAX, SignedCeremonyStep};
 use super::transcript::Transcript;
 use crate::report::InspectResult;
 
-pub(crate) fn inspect_id(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_consortium_id(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(id) = read_consortium_id(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
     let mut lines = vec![format!("Consortium id {id}"), "  by telephone".to_owned()];
-    lines.extend(display::format_spoken_id(&id).iter().map(|groups| format!("    {groups}")));
+    lines.extend(display::format_id_for_reading_aloud(&id).iter().map(|groups| format!("    {groups}")));
     Ok(Some(("consortium-id", lines)))
 }
 

@@ -155,7 +155,7 @@ fn finish_ceremony(folder: &CeremonyDirectory) -> Result<CommandReport> {
     let transcript = folder.load_transcript()?;
     let ceremony = transcript.verify()?;
     write_public_files(folder, &transcript, &ceremony)?;
-    Ok(report_founded(folder, &ceremony))
+    Ok(report_founded_consortium(folder, &ceremony))
 }
 
 /// Writes the certificates, roster, transcript, summary page and id of the new consortium.
@@ -174,7 +174,7 @@ fn write_public_files(folder: &CeremonyDirectory, transcript: &Transcript, cerem
 }
 
 /// Describes the new consortium, and says what its founders do next.
-fn report_founded(folder: &CeremonyDirectory, ceremony: &CompletedCeremony) -> CommandReport {
+fn report_founded_consortium(folder: &CeremonyDirectory, ceremony: &CompletedCeremony) -> CommandReport {
     let mut lines = vec![format!("Founded {}", display::describe_draft(&ceremony.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
     if folder.plan.renewal.is_none() {
@@ -208,7 +208,7 @@ fn verify_transcript(arguments: &VerifyArguments) -> Result<CommandReport> {
 fn show_consortium_id(arguments: &IdArguments) -> Result<CommandReport> {
     let id = membership::parse_or_read_consortium_id(&arguments.consortium)?;
     let mut lines = vec![id.to_string(), String::new()];
-    lines.extend(display::format_spoken_id(&id));
+    lines.extend(display::format_id_for_reading_aloud(&id));
     lines.extend(display::render_qr_code(&id, display::QrBackground::Terminal));
     Ok(CommandReport::new(lines, json!({ "consortium": id.to_string(), "spoken": spoken_groups(&id) })))
 }

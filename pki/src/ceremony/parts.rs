@@ -96,7 +96,7 @@ impl FoundingParts {
     }
 
     /// Whether there is a plan that says nothing about renewal, and that nobody has signed yet.
-    pub(crate) fn can_choose_renewal(&self) -> bool {
+    pub(crate) fn can_set_plan_renewal(&self) -> bool {
         self.steps.is_empty() && self.plan.as_ref().is_some_and(|plan| plan.renewal.is_none())
     }
 
@@ -150,7 +150,7 @@ impl FoundingParts {
         }
 
         // The draft commits to the whole first round, so all of that must be present now.
-        let keys = self.require_first_round(plan)?;
+        let keys = self.verify_complete_key_round(plan)?;
         let draft = CeremonyDraft::verify_draft_round(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
         self.verify_signature_steps(&keys, &draft)?;
 
@@ -161,7 +161,7 @@ impl FoundingParts {
     }
 
     /// Returns the verified keys of all officers and of the issuing CA. Fails if any is missing.
-    fn require_first_round(&self, plan: &CeremonyPlan) -> Result<CeremonyKeys> {
+    fn verify_complete_key_round(&self, plan: &CeremonyPlan) -> Result<CeremonyKeys> {
         let mut officer_steps = Vec::new();
         for role in &plan.officers {
             officer_steps.push(self.require_step(plan, CeremonyRound::Keys, role)?.clone());

@@ -23,7 +23,7 @@ pub(crate) struct CeremonyProgress {
 
 /// `None` if the folder holds no plan.
 pub(crate) fn load_progress(path: &Path) -> Result<Option<CeremonyProgress>> {
-    Ok(open_if_planned(path)?.map(|folder| CeremonyProgress {
+    Ok(open_directory_if_plan_exists(path)?.map(|folder| CeremonyProgress {
         waiting: folder.find_incomplete_round().map(|(round, roles)| (round.missing_output_phrase(), roles)),
         is_first_step: folder.find_incomplete_round().is_some_and(|(round, _)| round < CeremonyRound::Signature),
         has_renewal: folder.plan.renewal.is_some(),
@@ -35,7 +35,9 @@ pub(crate) fn load_progress(path: &Path) -> Result<Option<CeremonyProgress>> {
 /// each signing officer save the consortium id that they were shown.
 pub(crate) fn run_due_steps(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<String>> {
     // A key holder who arrives after the founding, for example with a new token, has no steps to run.
-    let Some(folder) = open_if_planned(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
+    let Some(folder) = open_directory_if_plan_exists(path)?.filter(|folder| !folder.is_finished()) else {
+        return Ok(Vec::new());
+    };
 
     // The steps to report are those whose file is absent now and present afterwards.
     let mut new_steps = vec![
@@ -99,14 +101,15 @@ pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Resu
     if path.join(ID_FILE).exists() {
         return Ok(false);
     }
-    let Some(folder) = open_if_planned(path)?.filter(|folder| folder.find_incomplete_round().is_none()) else {
+    let Some(folder) = open_directory_if_plan_exists(path)?.filter(|folder| folder.find_incomplete_round().is_none())
+    else {
         return Ok(false);
     };
     crate::membership::check_consortium(consortium, &folder.load_draft()?.consortium())?;
     super::finish_ceremony(&folder).map(|_| true)
 }
 
-fn open_if_planned(path: &Path) -> Result<Option<CeremonyDirectory>> {
+fn open_directory_if_plan_exists(path: &Path) -> Result<Option<CeremonyDirectory>> {
     if !path.join(PLAN_FILE).exists() {
         return Ok(None);
     }

@@ -56,9 +56,9 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
         .route("/v1/rosters", post(handle_roster_upload))
         // A download is a POST, because the hub sends a request that identifies it.
         .route("/v1/rosters/{version}", post(handle_roster_download))
-        .route("/v1/certificate", post(handle_certificate))
-        .route("/v1/welcome", post(handle_welcome))
-        .route("/v1/crl", get(handle_revocation_list))
+        .route("/v1/certificate", post(handle_certificate_renewal_request))
+        .route("/v1/welcome", post(handle_welcome_bundle_request))
+        .route("/v1/crl", get(serve_revocation_list))
         .with_state(server)
         .into_make_service_with_connect_info::<SocketAddr>();
 
@@ -77,7 +77,7 @@ async fn handle_status(State(server): State<Server>, client: Client) -> Response
     server.run_task_and_respond(client, "application/json", |service| Ok(service.encode_status())).await
 }
 
-async fn handle_revocation_list(State(server): State<Server>, client: Client) -> Response {
+async fn serve_revocation_list(State(server): State<Server>, client: Client) -> Response {
     server.run_task_and_respond(client, "application/pkix-crl", IssuingService::load_or_reissue_crl).await
 }
 
@@ -101,12 +101,12 @@ async fn handle_roster_download(
     server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, read).await
 }
 
-async fn handle_certificate(State(server): State<Server>, client: Client, body: Body) -> Response {
+async fn handle_certificate_renewal_request(State(server): State<Server>, client: Client, body: Body) -> Response {
     server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_certificates).await
 }
 
-async fn handle_welcome(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_welcome).await
+async fn handle_welcome_bundle_request(State(server): State<Server>, client: Client, body: Body) -> Response {
+    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_welcome_bundle).await
 }
 
 impl Server {

@@ -83,15 +83,16 @@ impl IssuingService {
 
     /// The encoded certificate chain for a renewal request, leaf first.
     pub(super) fn issue_certificates(&self, request: &[u8]) -> Result<Vec<u8>> {
-        let (_, certificates) = self.authenticate_and_certify(&self.rosters.refresh_and_get_chain(), request)?;
+        let (_, certificates) =
+            self.authenticate_hub_and_issue_certificate(&self.rosters.refresh_and_get_chain(), request)?;
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
     /// The certificates and the roster chain, encrypted to the requesting hub.
-    pub(super) fn issue_welcome(&self, request: &[u8]) -> Result<Vec<u8>> {
+    pub(super) fn issue_welcome_bundle(&self, request: &[u8]) -> Result<Vec<u8>> {
         let chain = self.rosters.refresh_and_get_chain();
-        let (applicant, certificates) = self.authenticate_and_certify(&chain, request)?;
-        Ok(issue::build_welcome(&chain, &applicant, certificates)?.to_bytes())
+        let (applicant, certificates) = self.authenticate_hub_and_issue_certificate(&chain, request)?;
+        Ok(issue::build_encrypted_welcome_bundle(&chain, &applicant, certificates)?.to_bytes())
     }
 
     /// The revocation list in DER, re-issued first if it is due.
@@ -107,7 +108,7 @@ impl IssuingService {
     /// Handles a hub's request for a TLS certificate, with no person involved. The request must be signed by a hub
     /// that is active in the newest member list (roster) of `chain`. Returns that hub, and three DER certificates:
     /// its own, the issuing CA's and the root's.
-    fn authenticate_and_certify(
+    fn authenticate_hub_and_issue_certificate(
         &self,
         chain: &RosterChain,
         request: &[u8],

@@ -63,7 +63,7 @@ pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<Command
             files::write(&arguments.out, &codec::encode(&new))?;
 
             let next = "read this digest to the holder of the old root, who runs `cresset-pki root hand-over FILE`";
-            Ok(report_step("Offer of", &new, &arguments.out, next))
+            Ok(report_root_replacement_step("Offer of", &new, &arguments.out, next))
         }
         RootCommand::HandOver { offer, yes, .. } => {
             let new = read_and_confirm_offer(offer, &chain, &old, *yes)?;
@@ -71,7 +71,7 @@ pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<Command
             files::write(&arguments.out, &codec::encode(&signed))?;
 
             let next = "an officer runs `cresset-pki roster next --new-root FILE`";
-            Ok(report_step("Handover to", &new, &arguments.out, next))
+            Ok(report_root_replacement_step("Handover to", &new, &arguments.out, next))
         }
     }
 }
@@ -94,7 +94,7 @@ fn read_and_confirm_offer(
     Ok(new)
 }
 
-fn report_step(title: &str, new: &CaCertificates, out: &Path, next: &str) -> CommandReport {
+fn report_root_replacement_step(title: &str, new: &CaCertificates, out: &Path, next: &str) -> CommandReport {
     let key = review::fingerprint(&new.root);
     let lines = vec![
         format!("{title} the new root key {key}."),

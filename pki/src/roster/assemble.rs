@@ -37,11 +37,15 @@ pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<Co
     };
     files::write(&arguments.out, &chain.to_file().to_bytes())?;
 
-    Ok(report_assembled(&newest, &signed, arguments))
+    Ok(report_assembled_roster(&newest, &signed, arguments))
 }
 
 /// Describes the roster that was assembled, and says what to do next.
-fn report_assembled(newest: &VerifiedRoster, signed: &SignedRoster, arguments: &AssembleArguments) -> CommandReport {
+fn report_assembled_roster(
+    newest: &VerifiedRoster,
+    signed: &SignedRoster,
+    arguments: &AssembleArguments,
+) -> CommandReport {
     let roles: Vec<_> = signed.signatures.iter().map(|signature| signature.role.as_str()).collect();
     let lines = vec![
         format!("Version {} is valid, signed by {}.", newest.version(), roles.join(", ")),
@@ -70,11 +74,15 @@ fn read_rescue_proof(
         let consent: Consent = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
         consents.push(consent);
     }
-    Ok(Some(RescueProof { endorsement, consents: select_consents(consents, previous, successor) }))
+    Ok(Some(RescueProof { endorsement, consents: trim_consents_to_majority(consents, previous, successor) }))
 }
 
 /// Keeps no more consents than the majority of hubs that is needed, one per log, so that the roster stays small.
-fn select_consents(consents: Vec<Consent>, previous: &VerifiedRoster, successor: &RosterDigest) -> Vec<Consent> {
+fn trim_consents_to_majority(
+    consents: Vec<Consent>,
+    previous: &VerifiedRoster,
+    successor: &RosterDigest,
+) -> Vec<Consent> {
     let needed = previous.active_hubs().count() / 2 + 1;
     let is_valid = |consent: &Consent| consent.agrees_to(previous, successor, &Verifier).is_ok();
     let (mut consents, invalid): (Vec<_>, Vec<_>) = consents.into_iter().partition(is_valid);

@@ -19,7 +19,7 @@ use super::partners::format_end_time;
 use super::{extensions, withdrawal_warnings};
 use crate::clock;
 use crate::report::short_hex;
-use crate::request::custody_name;
+use crate::request::post_quantum_key_storage_label;
 
 const NOTHING: &str = "none";
 
@@ -36,7 +36,8 @@ pub(crate) fn list_changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u
     lines.extend(diff_partners(before, new, bytes));
     lines.extend(extensions::diff_extensions(before.extensions(), &RosterExtensions::of(bytes), new));
     lines.extend(
-        diff_fields(&consortium_fields(old), &consortium_fields(new)).map(|difference| format!("~ {difference}")),
+        diff_fields(&format_consortium_fields(old), &format_consortium_fields(new))
+            .map(|difference| format!("~ {difference}")),
     );
     lines
 }
@@ -60,7 +61,7 @@ pub(crate) fn list_proposed_changes(chain: &RosterChain, new: &RosterBody, bytes
 
 /// The fingerprints of an officer's keys, as shown before signing.
 pub(crate) fn describe_officer_keys(officer: &Officer) -> Vec<String> {
-    officer_fields(officer).into_iter().map(|(what, value)| format!("{what}: {value}")).collect()
+    format_officer_key_fingerprints(officer).into_iter().map(|(what, value)| format!("{what}: {value}")).collect()
 }
 
 /// Whether a group's entry differs from before, even if it was only re-encrypted.
@@ -88,8 +89,8 @@ fn diff_hubs(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
     let mut lines = Vec::new();
     for hub in new {
         let name = format!("hub {} {} ({})", hub.country, hub.domain, hub.id);
-        let old_fields = old.iter().find(|before| before.id == hub.id).map(hub_fields);
-        let new_fields = hub_fields(hub);
+        let old_fields = old.iter().find(|before| before.id == hub.id).map(format_hub_fields);
+        let new_fields = format_hub_fields(hub);
         if old_fields.as_ref() != Some(&new_fields) {
             lines.extend(describe_entry_change(&name, old_fields, &new_fields));
         }
@@ -125,11 +126,11 @@ fn diff_groups(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
 fn diff_associates(old: &[Associate], new: &[Associate]) -> Vec<String> {
     let mut lines = Vec::new();
     for associate in new.iter().filter(|associate| !old.contains(associate)) {
-        let old_fields = old.iter().find(|before| before.name == associate.name).map(associate_fields);
+        let old_fields = old.iter().find(|before| before.name == associate.name).map(format_associate_fields);
         lines.extend(describe_entry_change(
             &format!("associate {}", associate.name),
             old_fields,
-            &associate_fields(associate),
+            &format_associate_fields(associate),
         ));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|associate| associate.name == before.name));
@@ -140,8 +141,12 @@ fn diff_associates(old: &[Associate], new: &[Associate]) -> Vec<String> {
 fn diff_officers(old: &[Officer], new: &[Officer]) -> Vec<String> {
     let mut lines = Vec::new();
     for officer in new.iter().filter(|officer| !old.contains(officer)) {
-        let old_fields = old.iter().find(|before| before.role == officer.role).map(officer_fields);
-        lines.extend(describe_entry_change(&format!("officer {}", officer.role), old_fields, &officer_fields(officer)));
+        let old_fields = old.iter().find(|before| before.role == officer.role).map(format_officer_key_fingerprints);
+        lines.extend(describe_entry_change(
+            &format!("officer {}", officer.role),
+            old_fields,
+            &format_officer_key_fingerprints(officer),
+        ));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
     lines.extend(removed.map(|officer| format!("- officer {}", officer.role)));
@@ -177,8 +182,12 @@ fn diff_partners(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
 fn diff_partner(old: Option<&Partner>, new: &Partner, old_body: &RosterBody, body: &RosterBody) -> Vec<String> {
     let mut lines = Vec::new();
     if old != Some(new) {
-        let old_fields = old.map(|old| partner_fields(old, body));
-        lines.extend(describe_entry_change(&format!("partner {}", new.name), old_fields, &partner_fields(new, body)));
+        let old_fields = old.map(|old| format_partner_fields(old, body));
+        lines.extend(describe_entry_change(
+            &format!("partner {}", new.name),
+            old_fields,
+            &format_partner_fields(new, body),
+        ));
     }
 
     // An unchanged partner can become invalid too, for example when its hub loses a role.
@@ -202,7 +211,7 @@ fn diff_fields<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Ite
 /// Lists the consortium-wide settings in a roster, the signed member list, as pairs of label and text. The caller
 /// compares the lists of two versions, to show the people who must sign the new one what it changes. A setting that
 /// is missing here could be changed without their noticing.
-fn consortium_fields(body: &RosterBody) -> Vec<DisplayField> {
+fn format_consortium_fields(body: &RosterBody) -> Vec<DisplayField> {
     // No `..`, so that a new field cannot be forgotten. Those skipped are compared one by one elsewhere, or only
     // place the version in its chain.
     let RosterBody {
@@ -239,7 +248,7 @@ fn consortium_fields(body: &RosterBody) -> Vec<DisplayField> {
     ]
 }
 
-fn officer_fields(officer: &Officer) -> Vec<DisplayField> {
+fn format_officer_key_fingerprints(officer: &Officer) -> Vec<DisplayField> {
     let Officer { role: _, keys, encryption } = officer;
     vec![
         ("p-384 key", p384_fingerprint(&keys.p384)),
@@ -248,7 +257,7 @@ fn officer_fields(officer: &Officer) -> Vec<DisplayField> {
     ]
 }
 
-fn associate_fields(associate: &Associate) -> Vec<DisplayField> {
+fn format_associate_fields(associate: &Associate) -> Vec<DisplayField> {
     let Associate { name: _, role, jurisdiction, encryption, vet_again } = associate;
     vec![
         ("role", role.word().to_owned()),
@@ -259,7 +268,7 @@ fn associate_fields(associate: &Associate) -> Vec<DisplayField> {
     ]
 }
 
-fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
+fn format_partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
     let Partner { name: _, consortium, hub, link, agreement, ceiling, until: _, sender } = partner;
     let domain = body.hubs.iter().find(|entry| entry.id == *hub).map_or("unknown", |entry| entry.domain.as_str());
     vec![
@@ -276,7 +285,7 @@ fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
 /// Lists a hub's entry in the consortium's member list as pairs of label and text. The caller compares the lists of
 /// two versions, to show the officers who must sign the new one what it changes. Keys appear as short fingerprints.
 /// The id is left out, because it is what pairs the old entry with the new.
-fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
+fn format_hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
     // No `..`: officers sign what this shows, so a new field must not compile until it is listed.
     let HubEntry {
         id: _,
@@ -317,7 +326,7 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         ("recovery key", key_fingerprint(recovery_key.as_bytes())),
         ("endpoints", format_list(endpoints.iter().map(ToString::to_string))),
         // Whether those keys are kept in hardware or in software.
-        ("custody of post-quantum keys", custody_name(*pq).to_owned()),
+        ("custody of post-quantum keys", post_quantum_key_storage_label(*pq).to_owned()),
         ("to be vetted again", vet_again.map_or_else(|| NOTHING.to_owned(), clock::format_time)),
     ]
 }

@@ -9,7 +9,7 @@ use cresset_protocol::membership::snapshot::RosterValidity;
 use super::suspended::SuspendedHubs;
 use super::{extensions, partners};
 use crate::clock;
-use crate::request::custody_name;
+use crate::request::post_quantum_key_storage_label;
 
 /// Describes the newest roster, the consortium's signed member list, as lines for a terminal: a summary, then
 /// members and partners, then warnings. `suspended` has the temporary suspensions, which the roster itself does not
@@ -41,8 +41,8 @@ pub(crate) fn describe_current_roster(chain: &RosterChain, suspended: &Suspended
     }
 
     // Optional settings, and agreements with other consortia.
-    lines.extend(extensions::describe(&roster));
-    lines.extend(partners::describe(&roster, now));
+    lines.extend(extensions::describe_renewal_and_history_grants(&roster));
+    lines.extend(partners::describe_partners_with_warnings(&roster, now));
 
     if chain.is_disputed() {
         lines.push("  warning: a conflicting roster has the same version; neither is in force".to_owned());
@@ -59,7 +59,7 @@ fn describe_hub(hub: &HubEntry, suspended: &SuspendedHubs) -> Vec<String> {
         suspended.effective_status(hub).word(),
         hub.domain,
         hub.id,
-        custody_name(hub.pq)
+        post_quantum_key_storage_label(hub.pq)
     )];
 
     if let Some(suspension) = suspended.find_suspension(hub) {

@@ -29,11 +29,11 @@ pub(crate) struct ExtensionChanges {
 
 /// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
 pub(crate) fn encode_next_roster(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
-    encode_with_changes(chain, body, &ExtensionChanges::default())
+    encode_roster_with_extension_changes(chain, body, &ExtensionChanges::default())
 }
 
 /// Like [`encode_next_roster`], with `changes` applied.
-pub(crate) fn encode_with_changes(
+pub(crate) fn encode_roster_with_extension_changes(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &ExtensionChanges,
@@ -166,7 +166,7 @@ fn list_fields_absent_from_other(
 }
 
 /// The lines of `roster show`.
-pub(super) fn describe(roster: &VerifiedRoster) -> Vec<String> {
+pub(super) fn describe_renewal_and_history_grants(roster: &VerifiedRoster) -> Vec<String> {
     let fields = roster.extensions();
     let mut lines = vec![format!("  renewal        {}", format_renewal(fields))];
     lines.extend(fields.history.iter().map(|grant| format!("  history        {}", format_grant(grant, roster.body()))));

@@ -15,7 +15,7 @@ use super::group_review::GroupDescription;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::request::split_pair;
+use crate::request::split_name_value_option;
 use crate::{clock, encryption_key, membership, officer, rollback};
 
 /// Decrypted group documents.
@@ -79,7 +79,7 @@ pub(super) fn rebuild_groups(
     // Edit a copy, because the old documents show what has changed.
     let mut documents = old_documents.clone();
     create_edit_and_dissolve_groups(chain, body, changes, &mut documents)?;
-    let granted = grant_history(changes, &old_documents, &mut documents)?;
+    let granted = apply_group_history_grants(changes, &old_documents, &mut documents)?;
 
     // Whether members must keep their post-quantum keys in hardware.
     change_custody_requirements(changes, &mut documents)?;
@@ -95,7 +95,7 @@ pub(super) fn rebuild_groups(
 }
 
 /// Sets the requested history dates. Returns the groups that gain a member or are given a date.
-fn grant_history(
+fn apply_group_history_grants(
     changes: &GroupChanges,
     old_documents: &GroupDocuments,
     documents: &mut GroupDocuments,
@@ -142,7 +142,7 @@ fn create_edit_and_dissolve_groups(
         documents.remove(&id);
     }
     for text in &changes.rename_group {
-        rename(documents, text)?;
+        rename_sharing_group(documents, text)?;
     }
 
     remove_former_hubs(body, documents);
@@ -187,8 +187,8 @@ fn find_group<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a m
     found.ok_or_else(|| PkiError::UnknownGroup(name.to_owned()))
 }
 
-fn rename(documents: &mut GroupDocuments, text: &str) -> Result<()> {
-    let (old, new) = split_pair(text, "new name of a group (OLD=NEW)")?;
+fn rename_sharing_group(documents: &mut GroupDocuments, text: &str) -> Result<()> {
+    let (old, new) = split_name_value_option(text, "new name of a group (OLD=NEW)")?;
     if documents.values().any(|document| document.name == new) {
         return Err(PkiError::GroupExists(new.to_owned()));
     }
@@ -200,7 +200,7 @@ fn rename(documents: &mut GroupDocuments, text: &str) -> Result<()> {
 fn parse_requested_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<&'a str, GroupId>> {
     let mut adopted = BTreeMap::new();
     for text in texts {
-        let (name, uuid) = split_pair(text, "UUID of a group (NAME=UUID)")?;
+        let (name, uuid) = split_name_value_option(text, "UUID of a group (NAME=UUID)")?;
         let invalid = |_| PkiError::bad_value("UUID", uuid);
         let id = GroupId(ObjectUuid::parse_hyphenated(uuid).map_err(invalid)?.0);
         if chain.iter().any(|roster| roster.group(&id).is_some()) || adopted.values().any(|other| *other == id) {
@@ -227,7 +227,7 @@ fn create_group_or_replace_members(
     text: &str,
     adopted: &mut BTreeMap<&str, GroupId>,
 ) -> Result<()> {
-    let (name, hubs) = split_pair(text, "group (NAME=HUB,HUB)")?;
+    let (name, hubs) = split_name_value_option(text, "group (NAME=HUB,HUB)")?;
     let members =
         hubs.split(',').map(|hub| super::hubs::find_member_id(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
     if let Ok(document) = find_group(documents, name) {
@@ -242,7 +242,7 @@ fn create_group_or_replace_members(
 }
 
 fn set_history_start(documents: &mut GroupDocuments, text: &str) -> Result<GroupId> {
-    let (name, date) = split_pair(text, "beginning of a group's history (NAME=DATE)")?;
+    let (name, date) = split_name_value_option(text, "beginning of a group's history (NAME=DATE)")?;
     let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
     let document = find_group(documents, name)?;
     document.history_from = from;

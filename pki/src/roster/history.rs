@@ -16,7 +16,7 @@ use crate::{clock, packet};
 pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport> {
     let chain = show::load_chain(&arguments.chain)?;
     if let Some(path) = &arguments.body {
-        return diff_unsigned(&chain, &packet::read_proposed_roster_body(path)?);
+        return diff_unsigned_proposal(&chain, &packet::read_proposed_roster_body(path)?);
     }
     let to = arguments.to.map_or_else(|| chain.current().version(), RosterVersion);
     let from = arguments.from.map_or(RosterVersion(to.0.saturating_sub(1)), RosterVersion);
@@ -29,7 +29,7 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport> {
 }
 
 /// Shows the changes of an unsigned proposal.
-fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport> {
+fn diff_unsigned_proposal(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let before = chain.effective();
     let digest = roster_digest(bytes);

@@ -6,7 +6,7 @@ use cresset_protocol::membership::roster::{Endpoint, HubEntry, RosterBody};
 use super::arguments::NextArguments;
 use super::hubs::find_member_id;
 use crate::error::{PkiError, Result};
-use crate::request::split_pair;
+use crate::request::split_name_value_option;
 
 /// Applies the options `--roles`, `--vetted`, `--endpoints` and `--jurisdiction` to `body`, the draft of the next
 /// member list. Each has the form `HUB=VALUE`, may be repeated, and replaces that hub's old value. The hub need not
@@ -69,7 +69,7 @@ fn parse_hub_option<'b, 't>(
     text: &'t str,
     what: &'static str,
 ) -> Result<(&'b mut HubEntry, &'t str)> {
-    let (hub, value) = split_pair(text, what)?;
+    let (hub, value) = split_name_value_option(text, what)?;
     let id = find_member_id(body, hub)?;
     let entry = body.hubs.iter_mut().find(|entry| entry.id == id).ok_or_else(|| PkiError::bad_value(what, text))?;
     Ok((entry, value))

@@ -42,7 +42,7 @@ pub(crate) fn inspect_endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
 /// Describes, for `cresset-pki inspect`, a file that holds one entry (leaf) of a hub's log with the proof that it
 /// is in that log. Hubs use such files to make two kinds of formal statement to the consortium's officers. Returns
 /// the kind and the lines to print, or `None` for any other file. The proof is not verified here.
-pub(crate) fn inspect_proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_consent_or_departure(_: &Path, bytes: &[u8]) -> InspectResult {
     // Unwrap the file, its proof and the logged record. A failure only means that this is another kind of file.
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
     let Ok(proof) = ProofFile::parse(&parsed.proof) else { return Ok(None) };

@@ -40,7 +40,7 @@ pub(crate) fn run_roster_command(command: &RosterCommand, exchange: Option<&Path
         RosterCommand::Next(arguments) => {
             let report = next::propose_next_roster(arguments)?;
             if let (Some(bundle), Some(exchange)) = (&arguments.policy, exchange) {
-                crate::policy::copy_to_exchange(bundle, exchange)?;
+                crate::policy::copy_bundle_to_exchange_folder(bundle, exchange)?;
             }
             Ok(report)
         }

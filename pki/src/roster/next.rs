@@ -57,7 +57,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
     let previous = chain.effective();
     let mut body = draft_next_version(&chain, arguments.days);
     let now = body.issued;
-    let notes = apply_options(&chain, &mut body, arguments)?;
+    let notes = apply_options_to_roster_draft(&chain, &mut body, arguments)?;
 
     // Sharing groups come last, because they are encrypted to the final hubs and officers. Reading the old groups
     // takes an officer's key, so open the key store only if there are groups to keep.
@@ -86,7 +86,11 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
 
 /// Applies an officer's command-line options to `body`, the draft of the next member list (roster). Returns notes
 /// for the officer on facts that the roster itself does not record, such as why a hub needs a new log.
-fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
+fn apply_options_to_roster_draft(
+    chain: &RosterChain,
+    body: &mut RosterBody,
+    arguments: &NextArguments,
+) -> Result<Vec<String>> {
     let previous = chain.effective();
 
     // First the requests of others: to join, to start a new log, to leave, or to change keys.

@@ -15,7 +15,7 @@ use super::arguments::PartnerChanges;
 use super::hubs::find_member_id;
 use crate::clock;
 use crate::error::{PkiError, Result};
-use crate::request::split_pair;
+use crate::request::split_name_value_option;
 use crate::{files, membership};
 
 /// Encodes the next version after applying `changes` to the partners.
@@ -44,7 +44,7 @@ impl PartnerChanges {
             [&self.partner, &self.partner_hub, &self.partner_sender, &self.agreement, &self.ceiling, &self.until];
         let mut names = Vec::new();
         for text in options.into_iter().flatten() {
-            names.push(split_pair(text, "partner setting (NAME=VALUE)")?.0);
+            names.push(split_name_value_option(text, "partner setting (NAME=VALUE)")?.0);
         }
         names.sort_unstable();
         names.dedup();
@@ -62,7 +62,7 @@ fn build_partner(
     let mut terms = PartnerTerms::parse(name, body, changes)?;
     let is_moved = terms.consortium.is_some() || terms.our_end.is_some();
     if let Some(existing) = existing {
-        terms.fill_from(existing);
+        terms.fill_omitted_terms_from(existing);
     }
     let partner = terms.into_partner(name)?;
 
@@ -92,13 +92,13 @@ impl PartnerTerms {
             our_end: parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?,
             agreement: parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?,
             ceiling: parse_partner_option(name, &changes.ceiling, parse_ceiling)?,
-            until: parse_partner_option(name, &changes.until, parse_last_day)?,
+            until: parse_partner_option(name, &changes.until, parse_date_as_exclusive_end)?,
             sender: parse_partner_option(name, &changes.partner_sender, parse_sender)?,
         })
     }
 
     /// Takes omitted values from the partner's current entry.
-    fn fill_from(&mut self, existing: &Partner) {
+    fn fill_omitted_terms_from(&mut self, existing: &Partner) {
         self.consortium.get_or_insert(existing.consortium);
         self.agreement.get_or_insert(existing.agreement);
         self.ceiling.get_or_insert(existing.ceiling);
@@ -148,7 +148,7 @@ fn parse_ceiling(text: &str) -> Result<Tlp> {
 }
 
 /// Parses a date, and returns the first second after that day.
-fn parse_last_day(text: &str) -> Result<UnixSeconds> {
+fn parse_date_as_exclusive_end(text: &str) -> Result<UnixSeconds> {
     let bad = |_| PkiError::bad_value("last day of an agreement (YYYY-MM-DD)", text);
     clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(SECONDS_PER_DAY))).map_err(bad)
 }
@@ -164,7 +164,7 @@ pub(super) fn format_end_time(partner: &Partner) -> String {
 }
 
 /// Describes a roster's partners, with warnings about unusable ones.
-pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String> {
+pub(super) fn describe_partners_with_warnings(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String> {
     let partners = match Partners::from_roster(roster) {
         Ok(partners) => partners,
         Err(error) => return vec![format!("  warning: there are no partners: {error}")],

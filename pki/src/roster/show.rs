@@ -99,7 +99,7 @@ fn hub_to_json(hub: &HubEntry, roster: &VerifiedRoster, suspended: &SuspendedHub
     json!({
         "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
         "status": suspended.effective_status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
-        "pq": crate::request::custody_name(hub.pq), "roles": hub.roles,
+        "pq": crate::request::post_quantum_key_storage_label(hub.pq), "roles": hub.roles,
         "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
         "suspended_until": suspended.find_suspension(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
     })

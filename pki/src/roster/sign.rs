@@ -83,7 +83,7 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
 
     // Signing is recorded in a journal, which refuses a second, different roster of the same version.
     let signature = officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest)
-        .map_err(|error| if arguments.rescue { adapt_error_to_rescue(error) } else { error })?;
+        .map_err(|error| if arguments.rescue { map_double_signing_error(error) } else { error })?;
 
     // By default, write next to the proposal, with the officer's role in the name so that the files do not collide.
     let out = match &arguments.out {
@@ -103,7 +103,7 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
 
 /// An officer who has signed another roster is usually advised to make the next version. That does not work in a
 /// rescue (the emergency replacement of the officers), so this gives an error with other advice.
-fn adapt_error_to_rescue(error: PkiError) -> PkiError {
+fn map_double_signing_error(error: PkiError) -> PkiError {
     match error {
         PkiError::SecondDigest { version, signed } => PkiError::SignedBeforeRescue { version, signed },
         other => other,

@@ -23,7 +23,7 @@ pub(super) fn withdrawal_warning(known: &Partner, new: &Partners, body: &RosterB
             let old = find_hub_domain(known.hub, body);
             format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
         }
-        false => format_stop_warning(known.hub, name, body),
+        false => format_stopped_withdrawals_warning(known.hub, name, body),
     })
 }
 
@@ -40,7 +40,7 @@ pub(super) fn list_replaced_hub_warnings(chain: &RosterChain, new: &Partners, bo
                 && can_process_withdrawals(*hub, old_partner, before.body())
                 && !can_process_withdrawals(*hub, new_partner, body)
             {
-                lines.insert(format_stop_warning(*hub, &new_partner.name, body));
+                lines.insert(format_stopped_withdrawals_warning(*hub, &new_partner.name, body));
             }
         }
     }
@@ -51,7 +51,7 @@ fn can_process_withdrawals(hub: HubId, partner: &Partner, body: &RosterBody) -> 
     Partner { hub, ..partner.clone() }.check(body).is_ok()
 }
 
-fn format_stop_warning(hub: HubId, partner: &str, body: &RosterBody) -> String {
+fn format_stopped_withdrawals_warning(hub: HubId, partner: &str, body: &RosterBody) -> String {
     let old = find_hub_domain(hub, body);
     format!("! withdrawals stop for what {old} imported from `{partner}`: that hub must stay active, with its role")
 }

@@ -123,7 +123,8 @@ fn write_welcome_file(state: &ConsortiumState, hub: &HubEntry, certificates: [Ve
     let Some(first_key) = request.body.encryption_keys.first() else { return Ok(()) };
 
     let rosters = state.chain.to_file();
-    let welcome = issue::encrypt_welcome(state.roster().consortium(), hub.id, &first_key.key, certificates, rosters)?;
+    let welcome =
+        issue::encrypt_welcome_bundle(state.roster().consortium(), hub.id, &first_key.key, certificates, rosters)?;
     files::write(&welcome_path(path), &welcome.to_bytes())
 }
 
@@ -138,7 +139,8 @@ pub(super) fn renew_issuing_certificate(
     if !consent::ask_yes_no("Has the holder of the issuing CA asked you to certify its present key again?") {
         return Ok(());
     }
-    let renewed = parse(&issuing_renewal::certify_key(holder, &state.chain, root, &parse_requested_key(request)?)?)?;
+    let renewed =
+        parse(&issuing_renewal::certify_issuing_ca_key(holder, &state.chain, root, &parse_requested_key(request)?)?)?;
     outcome.done.push(format!("Certified the issuing CA until {}.", clock::format_date(not_after(&renewed))));
     outcome.add_keyholder_as_recipient(ISSUING);
     certificates.issuing = Some(renewed);

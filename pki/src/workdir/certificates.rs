@@ -30,7 +30,7 @@ use crate::issuing::{self, PEM_BYTES_MAX};
 /// How many days before expiry the issuing CA renews a hub's certificate.
 pub(super) const HUB_RENEWAL_DAYS: u64 = 30;
 /// How many days before expiry the issuing CA asks the root for its own next certificate.
-const ISSUING_RENEWAL_DAYS: u64 = DeadlineKind::IssuingCa.notice_days();
+const ISSUING_RENEWAL_DAYS: u64 = DeadlineKind::IssuingCa.advance_warning_days();
 
 #[derive(Default)]
 pub(super) struct KnownCertificates {

@@ -70,11 +70,11 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
 
     // Check the given files, and settle how hubs will renew certificates, before the key device is touched.
     let mut input = read_and_verify_input(arguments, &workdir)?;
-    choose_renewal(arguments, &mut input.founding)?;
+    configure_certificate_renewal_method(arguments, &mut input.founding)?;
 
     // Set up the keys, and do this role's part of the founding if one is under way.
     let mut outcome = StepOutcome::default();
-    let holder = set_up_holder(arguments, &workdir, config.as_deref(), &mut outcome.done)?;
+    let holder = prepare_token_and_write_settings(arguments, &workdir, config.as_deref(), &mut outcome.done)?;
     let state = steps::store_input_and_run_founding(&workdir, &holder, input, &mut outcome)?;
 
     // If the files show that the consortium exists already, a newcomer can only offer keys to it:
@@ -120,11 +120,11 @@ fn read_and_verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result
 }
 
 /// Writes into the founding plan where hubs renew their certificates: from `--desk`, or else by asking.
-fn choose_renewal(arguments: &InitArguments, founding: &mut FoundingParts) -> Result<()> {
+fn configure_certificate_renewal_method(arguments: &InitArguments, founding: &mut FoundingParts) -> Result<()> {
     if let Some(renewal) = &arguments.desk {
         return founding.set_plan_renewal(renewal);
     }
-    if !founding.can_choose_renewal() || !can_prompt(arguments) {
+    if !founding.can_set_plan_renewal() || !can_prompt(arguments) {
         return Ok(());
     }
 
@@ -136,7 +136,7 @@ fn choose_renewal(arguments: &InitArguments, founding: &mut FoundingParts) -> Re
 }
 
 /// Prepares the token, and writes the directory's settings. `new_config` is the text of `holder.toml`, unless that exists.
-fn set_up_holder(
+fn prepare_token_and_write_settings(
     arguments: &InitArguments,
     workdir: &Workdir,
     new_config: Option<&str>,

@@ -59,7 +59,7 @@ impl MergedInput {
         };
 
         // Fail if a named file cannot be verified yet, and warn if it brings nothing new.
-        warnings.extend(check_named_files(workdir, &inbox, consortium.as_ref(), chain.as_ref())?);
+        warnings.extend(check_command_line_files(workdir, &inbox, consortium.as_ref(), chain.as_ref())?);
 
         // Without a roster there is no more to verify. With one, collect the pending requests and the certificates.
         let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
@@ -82,7 +82,7 @@ impl MergedInput {
 }
 
 /// Fails if a file that the user named cannot be verified yet, and returns warnings for those that bring nothing new.
-fn check_named_files(
+fn check_command_line_files(
     workdir: &Workdir,
     inbox: &Inbox,
     consortium: Option<&ConsortiumId>,

@@ -155,11 +155,15 @@ impl OfficerSteps<'_> {
                 "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
             );
         }
-        self.ask_and_sign(&reviewed, &roster)
+        self.sign_first_confirmed_proposal(&reviewed, &roster)
     }
 
     /// Asks about each of the `reviewed` proposals in turn, and signs the first that the officer confirms.
-    fn ask_and_sign(&mut self, reviewed: &BTreeSet<RosterDigest>, roster: &VerifiedRoster) -> Result<()> {
+    fn sign_first_confirmed_proposal(
+        &mut self,
+        reviewed: &BTreeSet<RosterDigest>,
+        roster: &VerifiedRoster,
+    ) -> Result<()> {
         let count = reviewed.len();
         if count > 1 {
             eprintln!(

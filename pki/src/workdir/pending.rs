@@ -147,7 +147,7 @@ impl PendingParts {
         applicant.check_can_join_roster(roster)?;
 
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
-            check_capacity(&self.requests, REQUESTS_MAX, "requests to join")?;
+            check_item_count_below_limit(&self.requests, REQUESTS_MAX, "requests to join")?;
             self.requests.push(PendingJoinRequest {
                 path: source.path_if_loose_exchange_file(),
                 bytes: bytes.to_vec(),
@@ -192,7 +192,7 @@ impl PendingParts {
         let checked = request.check(&roster, clock::now(), &Verifier).ok();
         let new_keys = checked.filter(|checked| asks_for_new_keys(&body, hub) && !checked.ends_newer_key(chain));
 
-        check_capacity(&self.renewals, REQUESTS_MAX, "renewal requests")?;
+        check_item_count_below_limit(&self.renewals, REQUESTS_MAX, "renewal requests")?;
         let path = source.path_if_loose_exchange_file();
         let domain = hub.domain.clone();
         self.renewals.push(PendingRenewal { path, bytes: bytes.to_vec(), digest, domain, body, new_keys });
@@ -218,7 +218,7 @@ impl PendingParts {
         // An old offer must not bring back keys that were replaced since.
         let was_listed = chain.iter().flat_map(|old| &old.body().officers).any(|old| old.keys == officer.keys);
         if !was_listed && self.offers.iter().all(|known| known.officer != officer) {
-            check_capacity(&self.offers, OFFICERS_MAX, "offers of new officers")?;
+            check_item_count_below_limit(&self.offers, OFFICERS_MAX, "offers of new officers")?;
             self.offers.push(PendingOffer { bytes: bytes.to_vec(), officer });
         }
         Ok(())
@@ -266,7 +266,7 @@ impl PendingParts {
         if is_old || self.proposals.iter().any(|other| other.digest == digest) {
             return Ok(());
         }
-        check_capacity(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
+        check_item_count_below_limit(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
         let body = chain.check_unsigned(bytes, clock::now())?;
         crate::root::review::check_proposed_root(chain, &body, bytes)?;
         self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
@@ -322,7 +322,7 @@ fn is_expired(created: UnixSeconds) -> bool {
     created.0.saturating_add(ENROLMENT_SECONDS_MAX) <= clock::now().0
 }
 
-fn check_capacity<T>(items: &[T], max: usize, what: &'static str) -> Result<()> {
+fn check_item_count_below_limit<T>(items: &[T], max: usize, what: &'static str) -> Result<()> {
     if items.len() < max { Ok(()) } else { Err(PkiError::TooMany { what, max }) }
 }
 

@@ -14,7 +14,7 @@ use super::state::ConsortiumState;
 use crate::clock;
 use crate::error::Result;
 use crate::keyholder::Keyholder;
-use crate::roster::extensions::{ExtensionChanges, encode_with_changes};
+use crate::roster::extensions::{ExtensionChanges, encode_roster_with_extension_changes};
 use crate::{consent, root, roster};
 
 /// Time until new log keys take over; the default of `roster next --changeover`.
@@ -49,7 +49,7 @@ pub(super) fn draft_proposal(
     // Encode the draft, and check that it may follow the current version.
     let history_from = compute_history_start(&current, builder.body.issued, history_days);
     let extensions = ExtensionChanges { root, history_from, ..Default::default() };
-    let bytes = encode_with_changes(chain, &builder.body, &extensions)?;
+    let bytes = encode_roster_with_extension_changes(chain, &builder.body, &extensions)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
 }
@@ -78,7 +78,7 @@ impl ProposalBuilder<'_> {
         for request in self.state.pending.requests.iter().filter(|request| request.is_approved(current)) {
             let mut changed = self.body.clone();
             request.admit(current, &mut changed)?;
-            self.accept_if_valid(&request.applicant.display_name(), changed)?;
+            self.apply_draft_change_if_valid(&request.applicant.display_name(), changed)?;
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl ProposalBuilder<'_> {
             for entry in changed.hubs.iter_mut().filter(|entry| entry.id == hub) {
                 keys.apply(entry, changeover);
             }
-            self.accept_if_valid(domain, changed)?;
+            self.apply_draft_change_if_valid(domain, changed)?;
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl ProposalBuilder<'_> {
             if consent::ask_yes_no("Anybody can write an offer. Did the appointed officer read you these digests?") {
                 let mut changed = self.body.clone();
                 set_officer_and_raise_quorum(&mut changed, &offer.officer);
-                self.accept_if_valid(role, changed)?;
+                self.apply_draft_change_if_valid(role, changed)?;
             }
         }
         Ok(())
@@ -129,7 +129,7 @@ impl ProposalBuilder<'_> {
     /// Returns the handover to a new root that the officer confirms, if any. It needs a version even if no member changes.
     fn confirm_root_replacement(&mut self) -> Result<Option<RootHandover>> {
         let Some(handover) = confirm_handover(self.state) else { return Ok(None) };
-        self.accept_if_valid("new root", self.body.clone())?;
+        self.apply_draft_change_if_valid("new root", self.body.clone())?;
         Ok(Some(handover))
     }
 
@@ -142,11 +142,11 @@ impl ProposalBuilder<'_> {
             "The roster is valid until {}; the next version renews it.",
             clock::format_date(current.body().expires)
         );
-        self.accept_if_valid("renewal", self.body.clone())
+        self.apply_draft_change_if_valid("renewal", self.body.clone())
     }
 
     /// Takes `changed` as the new body if it may follow the chain. Otherwise reports why the change called `name` is left out.
-    fn accept_if_valid(&mut self, name: &str, mut changed: RosterBody) -> Result<()> {
+    fn apply_draft_change_if_valid(&mut self, name: &str, mut changed: RosterBody) -> Result<()> {
         let chain = &self.state.chain;
         roster::encrypt_groups(chain, &mut changed, self.holder)?;
         match chain.check_unsigned(&roster::encode_next_roster(chain, &changed)?, clock::now()) {

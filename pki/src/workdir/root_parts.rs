@@ -43,9 +43,9 @@ impl RootReplacement {
 
         // Handovers come first, so that an offer which one of them answers is not listed as open.
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
-            for (source, bytes) in list_parts_named_first(inbox, kind) {
+            for (source, bytes) in list_command_line_parts_first(inbox, kind) {
                 if let Err(error) = replacement.add_valid_offer_or_handover(bytes, chain, known) {
-                    warnings.extend(format_warning_if_named(source, &error));
+                    warnings.extend(format_ignored_root_argument_warning(source, &error));
                 }
             }
         }
@@ -127,14 +127,14 @@ impl RootReplacement {
 
 /// Lists the parts of one kind, those from files named on the command line first. Only a limited number is kept, and
 /// documents saved earlier must not crowd those out.
-fn list_parts_named_first(inbox: &Inbox, kind: PartKind) -> Vec<(&Source, &[u8])> {
+fn list_command_line_parts_first(inbox: &Inbox, kind: PartKind) -> Vec<(&Source, &[u8])> {
     let mut parts: Vec<_> = inbox.parts(kind).collect();
     parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
     parts
 }
 
 /// A warning about an invalid offer or handover, but only if the user named its file.
-fn format_warning_if_named(source: &Source, error: &PkiError) -> Option<String> {
+fn format_ignored_root_argument_warning(source: &Source, error: &PkiError) -> Option<String> {
     if source.origin != Origin::Argument {
         return None;
     }

@@ -28,7 +28,7 @@ use crate::error::Result;
 use crate::{files, issue, packet};
 
 /// How many days before expiry `continue` proposes to renew the roster.
-const ROSTER_RENEWAL_DAYS: u64 = DeadlineKind::Roster.notice_days();
+const ROSTER_RENEWAL_DAYS: u64 = DeadlineKind::Roster.advance_warning_days();
 
 pub(super) struct ConsortiumState {
     pub(super) chain: RosterChain,
@@ -106,7 +106,7 @@ impl ConsortiumState {
         self.pending.add_to_packet(&mut packet);
         self.new_root.add_to_packet(&mut packet);
         if workdir.role == ISSUING {
-            self.add_welcomes(&mut packet, &load_saved_packet(workdir))?;
+            self.add_encrypted_hub_certificates(&mut packet, &load_saved_packet(workdir))?;
         }
         Ok(packet)
     }
@@ -115,7 +115,7 @@ impl ConsortiumState {
     /// welcome: the certificate chain, encrypted to that hub. Every active hub with a valid certificate gets one,
     /// so that the newest packet also serves a hub that missed an earlier one. `saved` is the packet that was
     /// written last time.
-    fn add_welcomes(&self, packet: &mut Packet, saved: &Packet) -> Result<()> {
+    fn add_encrypted_hub_certificates(&self, packet: &mut Packet, saved: &Packet) -> Result<()> {
         // A chain needs the certificates of both CAs.
         let (Some(root), Some(issuing)) = (&self.certificates.root, &self.certificates.issuing) else { return Ok(()) };
         let roster = self.roster();
@@ -156,7 +156,7 @@ impl ConsortiumState {
         let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
         let [leaf, issuing, root] = chain;
         let certificates = [der(leaf)?, der(issuing)?, der(root)?];
-        issue::encrypt_welcome(self.roster().consortium(), hub.id, key, certificates, founding)
+        issue::encrypt_welcome_bundle(self.roster().consortium(), hub.id, key, certificates, founding)
     }
 
     /// The certificate that the hub should use. During a change of keys, its request says which of the two that is.

@@ -69,7 +69,7 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
         // Anybody can complete a roster that has enough signatures. Do that first, so that a CA's holder
         // can certify newly admitted hubs in the same run.
         let mut state = adopt_roster_with_quorum(&workdir, state, &mut outcome)?;
-        run_authority_steps(&workdir, holder, &mut state, &mut outcome)?;
+        run_certificate_authority_steps(&workdir, holder, &mut state, &mut outcome)?;
         state.save(&workdir)?;
     }
 
@@ -97,7 +97,7 @@ fn check_consortium_certified_key(
 }
 
 /// Runs the steps of the issuing CA or of the root. Does nothing for an officer.
-fn run_authority_steps(
+fn run_certificate_authority_steps(
     workdir: &Workdir,
     holder: Keyholder,
     state: &mut ConsortiumState,

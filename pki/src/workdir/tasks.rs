@@ -163,7 +163,7 @@ impl TaskOverview {
         let officers = list_officers_except(&roster, &BTreeSet::new());
 
         for renewal in state.pending.renewals.iter().filter(|renewal| renewal.new_keys.is_some()) {
-            let file = format_file_suffix(renewal.path.as_deref());
+            let file = format_path_in_parentheses(renewal.path.as_deref());
             self.add_task(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), command);
         }
         for role in successors {
@@ -298,7 +298,7 @@ impl TaskOverview {
 
     fn add_join_request_task(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
         let name = request.applicant.display_name();
-        let file = format_file_suffix(request.path.as_deref());
+        let file = format_path_in_parentheses(request.path.as_deref());
         let approved = request.approver_roles();
         if let Some(rejection) = request.rejection() {
             let reason = rejection.reason.as_deref().unwrap_or_default();
@@ -326,7 +326,7 @@ fn may_have_unseen_certificate(state: &ConsortiumState, hub: &HubEntry) -> bool 
     has_desk || has_only_welcome
 }
 
-fn format_file_suffix(path: Option<&Path>) -> String {
+fn format_path_in_parentheses(path: Option<&Path>) -> String {
     path.map(|path| format!(" ({})", files::quote_path(path))).unwrap_or_default()
 }
 

@@ -18,7 +18,7 @@ impl AdvertisedHeads {
     }
 
     pub(super) fn refresh_digest(&mut self) -> HeadRangeDigest {
-        self.apply_pending();
+        self.apply_queued_heads();
         *self.cached_digest.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
     }
 
@@ -34,11 +34,11 @@ impl AdvertisedHeads {
     }
 
     pub(super) fn follow_up_comparison(&mut self, answer: HeadsComparison) -> ComparisonFollowUp {
-        self.apply_pending();
+        self.apply_queued_heads();
         answer.follow_up(&self.table)
     }
 
-    fn apply_pending(&mut self) {
+    fn apply_queued_heads(&mut self) {
         for head in self.pending.drain(..) {
             if self.table.advance(head) {
                 self.cached_digest = None;

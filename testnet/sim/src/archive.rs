@@ -91,7 +91,7 @@ impl Archive {
     }
 
     /// The branch on which these entries follow `first` leaves of `on`, if any was ever released.
-    pub(super) fn find_branch<'e>(
+    pub(super) fn find_branch_containing_entries<'e>(
         &self,
         on: BranchNo,
         first: LeafIndex,
@@ -227,7 +227,7 @@ mod tests {
         assert_eq!(archive.compute_frontier(fork.branch, 5).root(), head(&other).signed.checkpoint.root);
         assert_eq!(archive.compute_frontier(fork.branch, 3), archive.compute_frontier(main, 3));
         let entries = || other[3..].iter().map(Arc::as_ref);
-        assert_eq!(archive.find_branch(main, LeafIndex(3), entries()), Some(fork.branch));
-        assert_eq!(archive.find_branch(main, LeafIndex(4), entries()), None);
+        assert_eq!(archive.find_branch_containing_entries(main, LeafIndex(3), entries()), Some(fork.branch));
+        assert_eq!(archive.find_branch_containing_entries(main, LeafIndex(4), entries()), None);
     }
 }

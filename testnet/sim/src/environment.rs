@@ -29,7 +29,7 @@ impl SimEnvironment {
     pub(super) fn new(plan: &SimulationPlan) -> Self {
         Self {
             hubs: plan.hubs,
-            directory: Arc::new(founding::build_directory(plan.hubs)),
+            directory: Arc::new(founding::build_log_directory(plan.hubs)),
             links: Links::generate(plan.hubs, plan.seed),
             failure_rates: plan.failure_rates,
             injected_bug: plan.injected_bug,

@@ -37,7 +37,7 @@ impl World {
         }
         for _ in 0..self.plan.publishes {
             let at = self.random.next_below(active);
-            let hub = self.pick_hub();
+            let hub = self.pick_random_hub();
             // Now and then more than one package's worth, so that catching up crosses package boundaries.
             let most =
                 if self.random.next_bool_per_mille(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
@@ -132,7 +132,7 @@ impl World {
         let active = self.plan.active_ms;
         for _ in 0..self.plan.faults.liars {
             let mut liars = self.checker.liars.clone();
-            liars.insert(self.pick_hub());
+            liars.insert(self.pick_random_hub());
             // Honest hubs cannot converge if they are connected only through a malicious one.
             if self.environment.links.is_connected_without(&liars) {
                 self.checker.liars = liars;
@@ -153,7 +153,7 @@ impl World {
         let faults = self.plan.faults;
 
         self.schedule_crashes(faults.crashes, active_ms);
-        self.schedule_absences(faults.absences, active_ms);
+        self.schedule_hub_outages(faults.absences, active_ms);
         self.schedule_partitions(faults.partitions, active_ms);
         self.schedule_clock_jumps(faults.clock_jumps, active_ms);
         self.schedule_restores(faults.restores, active_ms);
@@ -164,17 +164,17 @@ impl World {
     fn schedule_crashes(&mut self, count: usize, active_ms: Millis) {
         for _ in 0..count {
             let at = self.random.next_below(active_ms);
-            let hub = self.pick_hub();
+            let hub = self.pick_random_hub();
             let point = *self.random.pick(&CrashPoint::ALL);
             self.hubs[hub.index()].schedule_event(at, Event::Arm(Some(point)));
         }
     }
 
     /// Schedules hubs to go offline.
-    fn schedule_absences(&mut self, count: usize, active_ms: Millis) {
+    fn schedule_hub_outages(&mut self, count: usize, active_ms: Millis) {
         for _ in 0..count {
             let at = self.random.next_below(active_ms);
-            let hub = self.pick_hub();
+            let hub = self.pick_random_hub();
             self.schedule_intervention(at, SimIntervention::Leave(hub));
         }
     }
@@ -198,7 +198,7 @@ impl World {
     fn schedule_clock_jumps(&mut self, count: usize, active_ms: Millis) {
         for _ in 0..count {
             let at = self.random.next_below(active_ms);
-            let hub = self.pick_hub();
+            let hub = self.pick_random_hub();
             let by_seconds = self.random.next_below(7_200) as i64 - 3_600;
             self.hubs[hub.index()].schedule_event(at, Event::SetClock { by_seconds });
         }
@@ -266,7 +266,7 @@ impl World {
     /// Whether the hub has a single, idle writer, while all hubs run and the network is not split.
     fn is_idle_in_healthy_network(&self, hub: HubNo) -> bool {
         let hub = &self.hubs[hub.index()];
-        hub.twin.is_none() && self.side.is_empty() && hub.is_idle_and_can_sign() && self.are_all_running()
+        hub.twin.is_none() && self.side.is_empty() && hub.is_idle_and_can_sign() && self.are_all_hubs_running()
     }
 
     /// Replaces the hub's database by that of `copy`, and its fence too if `with_fence`.
@@ -330,7 +330,7 @@ impl World {
         self.hubs.iter().filter(knows).count() + answers > others
     }
 
-    fn are_all_running(&self) -> bool {
+    fn are_all_hubs_running(&self) -> bool {
         self.hubs.iter().all(|hub| hub.node.is_some())
     }
 
@@ -346,7 +346,7 @@ impl World {
         }
     }
 
-    fn pick_hub(&mut self) -> HubNo {
+    fn pick_random_hub(&mut self) -> HubNo {
         HubNo(self.random.next_below(self.plan.hubs as u64) as u32)
     }
 

@@ -72,7 +72,7 @@ pub(super) fn hub_numbers(count: usize) -> impl Iterator<Item = HubNo> {
 }
 
 /// The logs of a consortium of `count` hubs.
-pub(super) fn build_directory(count: usize) -> LogDirectory {
+pub(super) fn build_log_directory(count: usize) -> LogDirectory {
     let body = RosterBody {
         version: RosterVersion(1),
         name: "simulation".into(),
@@ -98,7 +98,12 @@ pub(super) fn build_directory(count: usize) -> LogDirectory {
 
 /// Builds the roster entry of a simulated hub. All keys but those of its log are placeholders.
 fn build_roster_entry(hub: HubNo) -> HubEntry {
-    let country = Country::parse(&format!("{}{}", to_letter(hub.0 / 26), to_letter(hub.0))).expect("two letters");
+    let country = Country::parse(&format!(
+        "{}{}",
+        map_index_to_uppercase_letter(hub.0 / 26),
+        map_index_to_uppercase_letter(hub.0)
+    ))
+    .expect("two letters");
 
     HubEntry {
         id: hub.id(),
@@ -122,6 +127,6 @@ fn build_roster_entry(hub: HubNo) -> HubEntry {
     }
 }
 
-fn to_letter(n: u32) -> char {
+fn map_index_to_uppercase_letter(n: u32) -> char {
     char::from(b'A' + (n % 26) as u8)
 }

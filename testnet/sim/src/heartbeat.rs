@@ -54,7 +54,7 @@ impl SimHeartbeat {
     }
 
     /// Records that another log grew by a leaf that needs confirming.
-    pub(super) fn record_change(&mut self, now: UnixSeconds) {
+    pub(super) fn record_peer_log_growth(&mut self, now: UnixSeconds) {
         self.heartbeat.noteworthy_change(now);
     }
 

@@ -72,7 +72,7 @@ pub(super) struct Node {
     boot: BootNumber,
     engine: SyncEngine,
     heartbeat: SimHeartbeat,
-    /// Temporarily `None` inside `with_writer`.
+    /// Temporarily `None` inside `run_writer_and_perform_actions`.
     writer: Option<LogWriter>,
     recovery: Option<Recovery>,
     /// Set if the neighbours' responses did not complete the start-up check.
@@ -219,8 +219,8 @@ impl Hub {
                 self.run_periodic_tasks(environment)
             }
             Event::Wake(boot) => self.tick_writer(environment, boot),
-            Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
-            Event::TokenDone(boot) => self.handle_token_done(environment, boot),
+            Event::DiskDone(boot) => self.complete_writer_disk_write(environment, boot),
+            Event::TokenDone(boot) => self.complete_writer_signature(environment, boot),
 
             // The simulation's own inputs: load, an operator's action, a planned crash or a clock jump.
             Event::Publish { leaves, urgent } => self.publish_random_leaves(environment, leaves, urgent),
@@ -261,7 +261,7 @@ impl Hub {
         self.widen_startup_check_if_overdue();
         self.retry_stalled_recovery(environment);
         self.append_due_heartbeat(environment);
-        if let Some(old) = self.liar.as_ref().and_then(|liar| liar.pick_replay(&mut self.random)) {
+        if let Some(old) = self.liar.as_ref().and_then(|liar| liar.maybe_pick_message_to_replay(&mut self.random)) {
             let message = self.card.create_gossip(old);
             self.send_gossip_to_peers(environment, None, &message);
         }
@@ -275,7 +275,7 @@ impl Hub {
         } else {
             WriterInstance::Node
         };
-        self.with_writer(environment, instance, |writer, context, actions| {
+        self.run_writer_and_perform_actions(environment, instance, |writer, context, actions| {
             writer.append(context, entries, urgent, None, actions)
         });
     }

@@ -116,7 +116,7 @@ impl MaliciousHub {
     }
 
     /// An old message, to be sent as if it were new.
-    pub(super) fn pick_replay(&self, random: &mut SeededRandom) -> Option<Vec<u8>> {
+    pub(super) fn maybe_pick_message_to_replay(&self, random: &mut SeededRandom) -> Option<Vec<u8>> {
         let lies = !self.replayable.is_empty() && random.next_bool_per_mille(LIES_PER_MILLE);
         lies.then(|| random.pick(&self.replayable).bytes.clone())
     }

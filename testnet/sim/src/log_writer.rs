@@ -22,8 +22,8 @@ use super::plan::InjectedBug;
 use super::signature::sign_checkpoint;
 use super::writer_effects::{
     SimWriterAction, SimWriterContext, archive_and_report_flush, build_writer_config, compare_and_swap_fence,
-    counts_as_written, disk_command_to_writer_step, drop_queued_heads_leaves, estimate_announced_size, persist_note,
-    read_resume_state, report_acknowledgement_and_misplacement, sync_disk, to_hub_action,
+    counts_as_written, disk_command_to_writer_step, drop_queued_heads_leaves, estimate_announced_size,
+    read_resume_state, report_acknowledgement_and_misplacement, store_signed_head, sync_disk, to_hub_action,
 };
 
 pub(super) struct LogWriter {
@@ -299,7 +299,7 @@ impl LogWriter {
                 LogWriterInput::Persisted(head)
             }
             LogWriterOutput::Fence { old, new } => compare_and_swap_fence(context, old, new),
-            LogWriterOutput::PersistNote(signed) => persist_note(context, signed),
+            LogWriterOutput::PersistNote(signed) => store_signed_head(context, signed),
 
             // No other command is given to the disk.
             _ => LogWriterInput::Tick,

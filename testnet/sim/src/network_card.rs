@@ -102,7 +102,7 @@ impl NetworkCard {
         let number = session.number;
         match body {
             SimMessage::Gossip(_) if is_lost => self.lost += 1,
-            SimMessage::Gossip(_) => self.enqueue_once_or_twice(environment, to, at, number, body),
+            SimMessage::Gossip(_) => self.enqueue_possibly_duplicated_message(environment, to, at, number, body),
             _ => {
                 let at = session.reserve_ordered_arrival(at, is_lost);
                 self.enqueue_message(to, at, number, body);
@@ -111,7 +111,7 @@ impl NetworkCard {
     }
 
     /// Queues a message and, by chance, a duplicate that arrives a little later.
-    fn enqueue_once_or_twice(
+    fn enqueue_possibly_duplicated_message(
         &mut self,
         environment: &SimEnvironment,
         to: HubNo,

@@ -203,7 +203,7 @@ impl World {
         let mut pairs = BTreeSet::new();
         for a in founding::hub_numbers(self.plan.hubs) {
             let pair = |b: HubNo| (a.min(b), a.max(b));
-            match self.hubs[a.index()].needs_all_peers() {
+            match self.hubs[a.index()].startup_check_needs_all_peers() {
                 true => pairs.extend(founding::hub_numbers(self.plan.hubs).filter(|b| *b != a).map(pair)),
                 false => pairs.extend(self.environment.links.neighbours(a).iter().copied().map(pair)),
             }
@@ -248,7 +248,7 @@ impl World {
             let intervention_at = self.interventions.first_key_value().map(|((at, _), _)| *at);
             let event_at = self.hubs.iter().filter_map(|hub| hub.agenda.next_at()).min();
             let Some(next) = intervention_at.into_iter().chain(event_at).min() else { break };
-            self.check_deadlines(next)?;
+            self.check_convergence_deadlines(next)?;
 
             self.now = next;
             progress(next);
@@ -262,7 +262,7 @@ impl World {
     }
 
     /// Fails if the hubs should have converged before the time `next`.
-    fn check_deadlines(&self, next: Millis) -> Result<(), InvariantViolation> {
+    fn check_convergence_deadlines(&self, next: Millis) -> Result<(), InvariantViolation> {
         let settled_by = self.plan.active_ms + self.plan.settle_ms;
         let end = settled_by + self.plan.quiet_ms + self.plan.settle_ms;
 

@@ -158,7 +158,7 @@ pub(super) fn compare_and_swap_fence(
 }
 
 /// Stores the signed head of the pending flush.
-pub(super) fn persist_note(context: &mut SimWriterContext<'_>, signed: SignedCheckpoint) -> LogWriterInput {
+pub(super) fn store_signed_head(context: &mut SimWriterContext<'_>, signed: SignedCheckpoint) -> LogWriterInput {
     let head = Head { size: signed.checkpoint.size, root: signed.checkpoint.root };
     let note = signed.to_note(context.environment.keys(context.hub));
     context.own.apply_unsynced_change(|own| {
@@ -187,7 +187,7 @@ pub(super) fn report_acknowledgement_and_misplacement(
     actions: &mut Vec<SimWriterAction>,
 ) {
     if let AppendOutcome::Signed { first, .. } = answer
-        && !is_released_at(context, first, entries)
+        && !are_entries_archived_at_index(context, first, entries)
     {
         actions.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
     }
@@ -214,7 +214,7 @@ pub(super) fn archive_and_report_flush(
     actions.push(SimWriterAction::Report(HubObservation::Released { size, leaves, forks }));
 }
 
-fn is_released_at(context: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
+fn are_entries_archived_at_index(context: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
     let archive = context.environment.read_archive(context.hub);
     let there = archive.entries(BranchNo::default()).get(first.0 as usize..).unwrap_or_default();
     entries.len() <= there.len() && there.iter().zip(entries).all(|(there, entry)| there.leaf == entry.leaf)

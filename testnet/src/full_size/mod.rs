@@ -76,7 +76,7 @@ pub(crate) fn run_full_size_test(directory: &Path, options: &FullSizeOptions) ->
         runtime,
         traffic: Traffic::default(),
     };
-    let verdict = run.measure_and_check(&story)?;
+    let verdict = run.run_load_and_check_results(&story)?;
 
     // Stop the hubs in good order even if a figure is out of bounds.
     verdict.and(network.stop_all())
@@ -110,7 +110,7 @@ struct FullSizeRun<'a> {
 impl FullSizeRun<'_> {
     /// Runs the load and the measurements after it. Fails if one of them does; the inner result says whether the
     /// figures are within their bounds.
-    fn measure_and_check(self, story: &StepReporter) -> Result<Result<()>> {
+    fn run_load_and_check_results(self, story: &StepReporter) -> Result<Result<()>> {
         let flooder = &self.sites[self.sites.len() - 1];
         let title = format!("Publish for {} min while {} floods", self.options.minutes, flooder.name);
         let samples = story.run_step(&title, || self.run_load(story))?;
@@ -121,7 +121,7 @@ impl FullSizeRun<'_> {
 
         let convergence_time = converged.as_ref().ok().copied();
         let title = format!("Send {} events to all hubs", self.options.burst);
-        let capacity = converged.and_then(|_| story.run_step(&title, || self.measure_burst()));
+        let capacity = converged.and_then(|_| story.run_step(&title, || self.measure_burst_delivery_rate()));
 
         // Print the results even if the run failed.
         let verdict = self.print_and_check_results(story, &samples, convergence_time, capacity.as_ref().ok().copied());
@@ -257,7 +257,7 @@ impl FullSizeRun<'_> {
     }
 
     /// Events per second, from the publish until the last hub has stored the last one.
-    fn measure_burst(&self) -> Result<f64> {
+    fn measure_burst_delivery_rate(&self) -> Result<f64> {
         let site = &self.sites[0];
         let document = traffic::build_feed("burst", self.options.burst.into());
         let before = self.object_count(site);
@@ -305,7 +305,7 @@ impl FullSizeRun<'_> {
             ("converged", format_convergence(converged)),
             ("MiB, median/max", format_memory_samples(samples)),
             ("memory growth", format_memory_growth(growth, is_memory_judged)),
-            ("capacity", format_capacity(capacity_per_s, others)),
+            ("capacity", format_burst_rate(capacity_per_s, others)),
         ];
 
         println!("\nResults for {} hubs in {} min", self.sites.len(), self.options.minutes);
@@ -316,7 +316,7 @@ impl FullSizeRun<'_> {
 
         // Judge only after printing, so that a failed run still shows its figures.
         self.check_faults_had_effect(stopped, lost)?;
-        check_targets(percent, growth, is_memory_judged)
+        check_delivery_and_memory_targets(percent, growth, is_memory_judged)
     }
 
     /// Checks that packets were `stopped` by partitions and `lost` at random. Otherwise the run proves nothing.
@@ -350,7 +350,7 @@ impl FullSizeRun<'_> {
 }
 
 /// Checks the percentage of timely deliveries and, if the run was long enough, the growth of the hubs' memory.
-fn check_targets(percent: f64, growth: f64, is_memory_judged: bool) -> Result<()> {
+fn check_delivery_and_memory_targets(percent: f64, growth: f64, is_memory_judged: bool) -> Result<()> {
     ensure!(percent >= DELIVERED_PERCENT_MIN, "honest delivery is below {DELIVERED_PERCENT_MIN} %");
     ensure!(
         !is_memory_judged || growth <= memory::GROWTH_MAX,
@@ -399,7 +399,7 @@ fn format_memory_samples(samples: &[Vec<u64>]) -> String {
 }
 
 /// Formats the rate of the burst, if it was measured.
-fn format_capacity(events_per_s: Option<f64>, recipients: usize) -> String {
+fn format_burst_rate(events_per_s: Option<f64>, recipients: usize) -> String {
     match events_per_s {
         Some(rate) => {
             format!("{rate:.0} events/s to all hubs, {:.0} deliveries/s on this machine", rate * recipients as f64)

@@ -191,7 +191,7 @@ struct ConsoleEventStream {
 impl Console {
     /// Adds the staff accounts, and exchanges a sign-in link of the duty officer for a session cookie.
     fn add_staff_and_sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
-        accounts::add_staff(hub)?;
+        accounts::create_console_staff_accounts(hub)?;
         let link: Value =
             serde_json::from_slice(&hub.run_cli(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
         let (url, code) =

@@ -75,7 +75,7 @@ pub(super) fn benchmark_attachment_sharing(
     let fetching_ms = measure_during_fetches(receiver, &id, || send(alerts))?;
 
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
-    let save_per_s = measure_save_rate(receiver, &id, &recording, &directory.join("saved.h5"))?;
+    let save_per_s = measure_attachment_save_rate(receiver, &id, &recording, &directory.join("saved.h5"))?;
     let extra_mib =
         [read_peak_growth_mib(pids[ORIGIN], before[ORIGIN])?, read_peak_growth_mib(pids[RECEIVER], before[RECEIVER])?];
 
@@ -113,7 +113,7 @@ fn measure_openssl_rate(recording: &SparseTestFile) -> Result<f64> {
 }
 
 /// Measures how fast a hub saves an attachment to the file `out`, and checks the copy.
-fn measure_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &Path) -> Result<f64> {
+fn measure_attachment_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &Path) -> Result<f64> {
     let (rate, _) = measure_rate(recording, || {
         run_expecting_exit_codes(hub.command(&["attachment", "get", id, "--out"]).arg(out), &[0])
     })?;

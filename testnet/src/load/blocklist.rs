@@ -134,7 +134,7 @@ fn measure_downloads_memory_and_baselines(
     figures.more_mib = read_peak_resident_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
 
     let list = String::from_utf8(runtime.block_on(client.get(TEXT))?)?;
-    (figures.sort_ms, figures.guard_ms) = measure_baselines(&list);
+    (figures.sort_ms, figures.guard_ms) = time_sort_and_allowlist_check(&list);
     Ok(figures)
 }
 
@@ -271,7 +271,7 @@ async fn time_download(client: &Client, target: &str, etag: Option<&str>) -> Res
 }
 
 /// Milliseconds to sort and join the lines of a list, and for the guard to check them.
-fn measure_baselines(list: &str) -> (f64, f64) {
+fn time_sort_and_allowlist_check(list: &str) -> (f64, f64) {
     let mut lines: Vec<&str> = list.lines().collect();
     // Shuffle by sorting on a random part of each name.
     lines.sort_by_key(|line| line.get(4..));

@@ -90,7 +90,7 @@ const PAGES: &[PageBenchCase] = &[
         "Related objects",
     ),
     ("release", |_, _| build_get_request("/release"), "Release a file"),
-    ("dry run and its plan", dry_run_request, "Rules applied"),
+    ("dry run and its plan", build_release_preview_request, "Rules applied"),
     ("withdrawals", |_, _| build_get_request("/withdrawals"), "benchmark"),
     (
         "receipts",
@@ -157,7 +157,7 @@ pub(super) fn benchmark_console_pages(
     let attributes = usize::from(options.attributes);
     ensure!(event_count >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
 
-    let mut network = start_hub_alone(story, programs, topology)?;
+    let mut network = start_hubs_then_stop_peer(story, programs, topology)?;
     let hub = network.hub(HUB);
     let catalogue_mib = story.run_step("Import the catalogues", || {
         catalogue::import_and_measure_memory(hub, network.pid(HUB), &options.catalogue)
@@ -174,7 +174,11 @@ pub(super) fn benchmark_console_pages(
 }
 
 /// Starts both hubs with consoles, and stops the peer once they have connected.
-fn start_hub_alone<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_hubs_then_stop_peer<'a>(
+    story: &StepReporter,
+    programs: &'a Programs,
+    topology: &'a Topology,
+) -> Result<Network<'a>> {
     founding::found_consortium(story, programs, topology, None)?;
     topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
     let mut network = Network::start_connected(programs, topology)?;
@@ -192,7 +196,7 @@ pub(super) fn time_pages_of_filled_hub(
 ) -> Result<ConsoleBenchResults> {
     let hub = network.hub(HUB);
     let began = Instant::now();
-    accounts::add_staff(hub)?;
+    accounts::create_console_staff_accounts(hub)?;
     let browser = story.run_step("Sign in and wait for the statistics", || {
         runtime.block_on(prepare_session_and_await_statistics(hub))
     })?;
@@ -237,11 +241,11 @@ async fn time_analysis_requests(client: &Client, event_count: usize) -> Result<V
 
     let related = async |round| {
         let target = format!("search/related/{}", events::derive_event_uuid(pick_event(round, event_count)));
-        check_not_empty(&client.get(&target).await?, "related")
+        check_json_array_not_empty(&client.get(&target).await?, "related")
     };
     timings.push(time_request("related objects", RELATED_MS_MAX, related).await?);
 
-    let report = async |_| check_not_empty(&client.get("report").await?, "sources");
+    let report = async |_| check_json_array_not_empty(&client.get("report").await?, "sources");
     timings.push(time_request("report", REPORT_MS_MAX, report).await?);
     Ok(timings)
 }
@@ -250,7 +254,7 @@ async fn time_analysis_requests(client: &Client, event_count: usize) -> Result<V
 async fn time_word_search(client: &Client, (name, text): WordSearchCase, event_count: usize) -> Result<Timing> {
     let search = async |round: usize, sort: &str| {
         let request = json!({ "text": text(pick_event(round, event_count)), "sort": sort });
-        check_not_empty(&client.post("search/objects", request.to_string()).await?, "hits")
+        check_json_array_not_empty(&client.post("search/objects", request.to_string()).await?, "hits")
     };
     let unranked = time_request(name, WORD_MS_MAX, async |round| search(round, "newest").await).await?;
     // Other rounds, so that the first searches have not warmed the caches for these.
@@ -259,7 +263,7 @@ async fn time_word_search(client: &Client, (name, text): WordSearchCase, event_c
 }
 
 /// Checks that the array `list` of a JSON response has an item.
-fn check_not_empty(answer: &[u8], list: &str) -> Result<()> {
+fn check_json_array_not_empty(answer: &[u8], list: &str) -> Result<()> {
     let count = serde_json::from_slice::<Value>(answer)?[list].as_array().map_or(0, Vec::len);
     ensure!(count > 0, "the answer has nothing in `{list}`");
     Ok(())
@@ -332,7 +336,7 @@ fn value_search_request(round: usize, held: usize, count: usize) -> Request {
     ("/search".to_owned(), vec![("values", values.join("\n"))])
 }
 
-fn dry_run_request(round: usize, held: usize) -> Request {
+fn build_release_preview_request(round: usize, held: usize) -> Request {
     ("/release".to_owned(), vec![("text", events::build_event(held + round, VALUES, None))])
 }
 

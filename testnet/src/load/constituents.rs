@@ -75,7 +75,7 @@ fn publish_batches(hub: Hub<'_>, recipient: &str, accounts: usize) -> Result<Vec
 }
 
 /// Runs `cresset concerns`, and parses its output.
-fn query_concerns(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
+fn run_concerns_command(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_slice(&hub.run_cli(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
 }
 
@@ -84,7 +84,7 @@ fn time_batch_matches(hub: Hub<'_>, batches: &[(String, usize)]) -> Result<(f64,
     let began = Instant::now();
     let mut last = Value::Null;
     for (uuid, concerned) in batches {
-        last = query_concerns(hub, &[uuid, "--limit", "1"])?;
+        last = run_concerns_command(hub, &[uuid, "--limit", "1"])?;
         ensure!(last["total"] == *concerned && last["excluded"] == 0, "{concerned} should be concerned: {last}");
     }
     Ok((began.elapsed().as_secs_f64(), last))
@@ -93,7 +93,7 @@ fn time_batch_matches(hub: Hub<'_>, batches: &[(String, usize)]) -> Result<(f64,
 /// Asks what concerns one constituent, and returns the milliseconds for it.
 fn time_account_matches(hub: Hub<'_>, account: &str) -> Result<f64> {
     let began = Instant::now();
-    let matches_of_one = query_concerns(hub, &["--account", account])?;
+    let matches_of_one = run_concerns_command(hub, &["--account", account])?;
     let one_ms = began.elapsed().as_secs_f64() * 1e3;
     let reasons =
         matches_of_one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());

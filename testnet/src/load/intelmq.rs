@@ -66,7 +66,7 @@ pub(super) async fn benchmark_intelmq_endpoint(hub: &Hub<'_>, events: usize) -> 
     let published_per_s = rate_per_second_since(events, began);
 
     // Read the events back. Count the objects into which the hub packed them before the single events add more.
-    let collected_per_s = measure_collection(&client, events).await?;
+    let collected_per_s = measure_event_download_rate(&client, events).await?;
     let objects = hub.fetch_status()?.objects - objects_before;
     let single_per_s = measure_single_submissions(&client).await?;
 
@@ -114,7 +114,7 @@ async fn wait_until_published(hub: &Hub<'_>, events: usize, began: Instant) -> R
 }
 
 /// Collects all events page by page, and returns the events per second.
-async fn measure_collection(client: &Client, events: usize) -> Result<f64> {
+async fn measure_event_download_rate(client: &Client, events: usize) -> Result<f64> {
     let began = Instant::now();
     let mut collected = 0;
     while collected < events {

@@ -58,20 +58,20 @@ const WRITES: [&[BenchmarkKind]; 3] = [
 
 /// Parts that each create their own hubs, in the order in which they run.
 const STANDALONE: &[(BenchmarkKind, MeasurePart)] = &[
-    (BenchmarkKind::Reads, measure_reads),
+    (BenchmarkKind::Reads, run_search_benchmark),
     (BenchmarkKind::Words, measure_word_index),
-    (BenchmarkKind::Lake, measure_lake),
+    (BenchmarkKind::Lake, run_lake_export_benchmark),
     (BenchmarkKind::Blocklist, measure_blocklist),
-    (BenchmarkKind::Constituents, measure_constituents),
+    (BenchmarkKind::Constituents, run_constituent_matching_benchmark),
     (BenchmarkKind::Withdrawal, measure_withdrawal),
     (BenchmarkKind::Alerts, measure_alerts),
     (BenchmarkKind::Attachments, measure_attachments),
-    (BenchmarkKind::Bridge, measure_bridge),
-    (BenchmarkKind::History, measure_history),
-    (BenchmarkKind::Matching, measure_matching),
+    (BenchmarkKind::Bridge, run_bridge_transfer_benchmark),
+    (BenchmarkKind::History, run_history_delivery_benchmark),
+    (BenchmarkKind::Matching, run_private_matching_benchmark),
     (BenchmarkKind::Postgres, measure_postgres),
     (BenchmarkKind::Console, measure_console),
-    (BenchmarkKind::Year, measure_year),
+    (BenchmarkKind::Year, run_simulated_year_benchmark),
 ];
 
 type MeasurePart = fn(&BenchContext<'_>, &mut BenchmarkResults) -> Result<()>;
@@ -92,7 +92,7 @@ pub(crate) fn run_benchmarks(directory: &Path, options: &Options) -> Result<Benc
     let story = StepReporter::new();
     let runtime = Runtime::new().context("cannot start the async runtime")?;
     let limits = story.run_step("Measure this machine's limits", || limits::measure_signature_rates(directory))?;
-    let mut figures = empty_results(limits);
+    let mut figures = create_empty_benchmark_results(limits);
 
     let context = BenchContext { story: &story, runtime: &runtime, programs: &programs, directory, options };
     let failures = run_selected_parts(&context, &topology, &mut figures);
@@ -114,7 +114,7 @@ fn run_selected_parts(context: &BenchContext<'_>, topology: &Topology, figures: 
     };
 
     for number in 0..WRITES.len() {
-        record_outcome(measure_write_group(context, topology, number, figures));
+        record_outcome(run_publishing_benchmark_group(context, topology, number, figures));
     }
     for (kind, measure) in STANDALONE {
         if context.options.is_selected(*kind) {
@@ -125,7 +125,7 @@ fn run_selected_parts(context: &BenchContext<'_>, topology: &Topology, figures: 
 }
 
 /// Runs the selected benchmarks of one group of [`WRITES`], if there are any, on a network that they share.
-fn measure_write_group(
+fn run_publishing_benchmark_group(
     context: &BenchContext<'_>,
     first_topology: &Topology,
     number: usize,
@@ -146,13 +146,20 @@ fn measure_write_group(
     programs.reports_allocations = true;
 
     let mut network = found_and_start_network(context.story, &programs, topology)?;
-    measure_writes(context.story, context.runtime, &mut network, context.directory, &options, figures)?;
+    run_selected_publishing_benchmarks(
+        context.story,
+        context.runtime,
+        &mut network,
+        context.directory,
+        &options,
+        figures,
+    )?;
     network.stop_all()
 }
 
 /// Returns the results before any benchmark has run. Each benchmark that is selected later fills in its own field.
 /// `limits` are this machine's signature rates, which serve as a baseline.
-fn empty_results(limits: limits::SignatureRates) -> BenchmarkResults {
+fn create_empty_benchmark_results(limits: limits::SignatureRates) -> BenchmarkResults {
     BenchmarkResults {
         latency: None,
         throughput: None,
@@ -178,7 +185,7 @@ fn empty_results(limits: limits::SignatureRates) -> BenchmarkResults {
     }
 }
 
-fn measure_reads(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_search_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     // A network of its own, so that the hub holds exactly these events.
     let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
@@ -198,7 +205,7 @@ fn measure_word_index(context: &BenchContext<'_>, figures: &mut BenchmarkResults
     network.stop_all()
 }
 
-fn measure_lake(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_lake_export_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let directory = directory.join("lake");
     let topology = Topology::create(&directory, 2, OFFICERS)?;
@@ -217,7 +224,7 @@ fn measure_blocklist(context: &BenchContext<'_>, figures: &mut BenchmarkResults)
     network.stop_all()
 }
 
-fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_constituent_matching_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, programs, directory, options, .. } = *context;
     let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
     let mut network = found_and_start_network(story, programs, &topology)?;
@@ -260,21 +267,21 @@ fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResult
     network.stop_all()
 }
 
-fn measure_bridge(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_bridge_transfer_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let load = (options.bridged, options.urgent);
     figures.bridge = Some(bridge::benchmark_bridge_transfers(story, runtime, programs, directory, load)?);
     Ok(())
 }
 
-fn measure_history(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_history_delivery_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let measure = || history::compare_live_and_history_delivery(runtime, programs, directory, options.history);
     figures.history = Some(story.run_step("Publish events, then admit a hub with history", measure)?);
     Ok(())
 }
 
-fn measure_matching(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_private_matching_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, programs, directory, options, .. } = *context;
     figures.matching = Some(matching::benchmark_private_matching(story, programs, directory, options.offered)?);
     Ok(())
@@ -297,14 +304,14 @@ fn measure_console(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -
     Ok(())
 }
 
-fn measure_year(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn run_simulated_year_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     year::run_selected_stages(story, runtime, programs, &directory.join("year"), options, &mut figures.year)
 }
 
 /// Runs the benchmarks that publish data, as far as `options` selects them, and stores each result in `figures`.
 /// They share one network of three hubs, so their order matters. `story` prints the title of each step.
-fn measure_writes(
+fn run_selected_publishing_benchmarks(
     story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,

@@ -130,7 +130,7 @@ fn wait_for_objects(network: &Network<'_>, hub: usize, count: usize) -> Result<(
 /// Pulls all events, which must be `event_count` or more. Returns their number and the seconds.
 async fn time_pull(client: &Client, event_count: usize) -> Result<(usize, f64)> {
     let began = Instant::now();
-    let pulled = pull_all(client).await?;
+    let pulled = pull_and_count_all_events(client).await?;
     let pull_s = began.elapsed().as_secs_f64();
     ensure!(pulled >= event_count, "{pulled} of {event_count} events were pulled");
     Ok((pulled, pull_s))
@@ -196,7 +196,7 @@ async fn measure_submissions(client: &Client, way: SubmissionPattern) -> Result<
 }
 
 /// Pulls every event, as an empty MISP server would. Returns their number.
-async fn pull_all(client: &Client) -> Result<usize> {
+async fn pull_and_count_all_events(client: &Client) -> Result<usize> {
     client.get("servers/getVersion").await?;
     let filter = json!({ "minimal": 1, "published": 1 }).to_string();
     let lines: Vec<Value> = serde_json::from_slice(&client.post("events/index", filter).await?)?;

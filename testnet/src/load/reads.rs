@@ -77,8 +77,13 @@ const SEARCHES: [SearchBenchCase; 8] = [
         body: |round, held| build_value_query(round, held, 1, 0),
         results: 0,
     },
-    SearchBenchCase { name: "empty poll", target: EVENTS, body: build_empty_poll, results: 0 },
-    SearchBenchCase { name: "empty poll, index", target: "events/index", body: build_empty_poll, results: 0 },
+    SearchBenchCase { name: "empty poll", target: EVENTS, body: build_query_matching_no_events, results: 0 },
+    SearchBenchCase {
+        name: "empty poll, index",
+        target: "events/index",
+        body: build_query_matching_no_events,
+        results: 0,
+    },
     SearchBenchCase {
         name: "rare tag, limit 100",
         target: EVENTS,
@@ -161,7 +166,7 @@ fn time_restart_and_searches(
 
     let began = Instant::now();
     network.start_stopped_hub(hub)?;
-    runtime.block_on(client.post(EVENTS, build_empty_poll(0, held).to_string()))?;
+    runtime.block_on(client.post(EVENTS, build_query_matching_no_events(0, held).to_string()))?;
     let start_s = began.elapsed().as_secs_f64();
 
     let searches = SEARCHES.iter().map(|search| runtime.block_on(time_search(client, search, held)));
@@ -196,6 +201,6 @@ fn build_value_query(round: usize, held: usize, count: usize, known: usize) -> V
     json!({ "value": (0..count).map(|n| events::first_attribute_value(number(n))).collect::<Vec<_>>() })
 }
 
-fn build_empty_poll(round: usize, held: usize) -> Value {
+fn build_query_matching_no_events(round: usize, held: usize) -> Value {
     json!({ "timestamp": events::FIRST_TIMESTAMP + (held + round) as u64, "published": 1 })
 }

@@ -43,21 +43,21 @@ const QUERY_MS_MAX: f64 = 5_000.0;
 /// Builds the table: a header, then the rows of each benchmark that ran.
 pub(super) fn build_rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
-    rows.extend(read_path_rows(figures));
-    rows.extend(write_path_rows(figures));
-    rows.extend(multi_hub_rows(figures));
-    rows.extend(figures.postgres.iter().flat_map(postgres_rows));
-    rows.extend(figures.year.iter().flat_map(year_rows));
+    rows.extend(build_search_and_indexing_rows(figures));
+    rows.extend(build_publish_and_export_rows(figures));
+    rows.extend(build_multi_hub_benchmark_rows(figures));
+    rows.extend(figures.postgres.iter().flat_map(build_backend_comparison_rows));
+    rows.extend(figures.year.iter().flat_map(build_year_benchmark_rows));
     rows
 }
 
 /// The rows about searching.
-fn read_path_rows(figures: &BenchmarkResults) -> Vec<Row> {
+fn build_search_and_indexing_rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = Vec::new();
     if let [small, large] = figures.reads.as_slice() {
-        rows.extend(search_rows(small, large));
+        rows.extend(build_search_timing_rows(small, large));
     }
-    rows.extend(figures.console.iter().flat_map(console_rows));
+    rows.extend(figures.console.iter().flat_map(build_console_benchmark_rows));
     rows.extend(figures.words.iter().map(|rates| {
         comparison_row(
             "publishing events with words",
@@ -71,29 +71,29 @@ fn read_path_rows(figures: &BenchmarkResults) -> Vec<Row> {
 }
 
 /// The rows about publishing and exporting.
-fn write_path_rows(figures: &BenchmarkResults) -> Vec<Row> {
+fn build_publish_and_export_rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = Vec::new();
     rows.extend(figures.transfer.iter().flat_map(delivery_rows));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput_rows(measured, &figures.limits)));
-    rows.extend(figures.intelmq.iter().flat_map(intelmq_rows));
-    rows.extend(figures.constituents.iter().flat_map(constituent_rows));
-    rows.extend(figures.lake.iter().flat_map(lake_rows));
+    rows.extend(figures.intelmq.iter().flat_map(build_intelmq_benchmark_rows));
+    rows.extend(figures.constituents.iter().flat_map(build_constituent_benchmark_rows));
+    rows.extend(figures.lake.iter().flat_map(build_lake_export_rows));
     rows.extend(figures.blocklist.iter().flat_map(block_list_rows));
     rows.extend(figures.large.iter().map(large_event_row));
     rows.extend(figures.latency.iter().flat_map(latency_rows));
-    rows.extend(figures.national.iter().flat_map(misp_rows));
+    rows.extend(figures.national.iter().flat_map(build_misp_benchmark_rows));
     rows
 }
 
 /// The rows about features that involve several hubs.
-fn multi_hub_rows(figures: &BenchmarkResults) -> Vec<Row> {
+fn build_multi_hub_benchmark_rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = Vec::new();
-    rows.extend(figures.withdrawal.iter().flat_map(withdrawal_rows));
-    rows.extend(figures.alerts.iter().flat_map(alert_rows));
-    rows.extend(figures.attachments.iter().flat_map(attachment_rows));
-    rows.extend(figures.bridge.iter().flat_map(bridge_rows));
-    rows.extend(figures.history.iter().flat_map(history_rows));
-    rows.extend(figures.matching.iter().flat_map(matching_rows));
+    rows.extend(figures.withdrawal.iter().flat_map(build_withdrawal_latency_rows));
+    rows.extend(figures.alerts.iter().flat_map(build_alert_latency_rows));
+    rows.extend(figures.attachments.iter().flat_map(build_attachment_benchmark_rows));
+    rows.extend(figures.bridge.iter().flat_map(build_bridge_benchmark_rows));
+    rows.extend(figures.history.iter().flat_map(build_history_delivery_rows));
+    rows.extend(figures.matching.iter().flat_map(build_private_matching_rows));
     rows
 }
 
@@ -103,7 +103,7 @@ fn comparison_row(what: &str, figure: f64, unit: &str, other: f64, other_is: &st
     vec![what.to_owned(), format_amount(figure, unit), ratio, format!("{} {other_is}", format_amount(other, unit))]
 }
 
-fn plain_row(what: &str, figure: f64, unit: &str, note: &str) -> Row {
+fn build_row_without_baseline(what: &str, figure: f64, unit: &str, note: &str) -> Row {
     vec![what.to_owned(), format_amount(figure, unit), String::new(), note.to_owned()]
 }
 
@@ -116,19 +116,19 @@ fn format_amount(figure: f64, unit: &str) -> String {
     format!("{figure:.decimals$}{unit}")
 }
 
-fn year_rows(measured: &YearBenchResults) -> Vec<Row> {
+fn build_year_benchmark_rows(measured: &YearBenchResults) -> Vec<Row> {
     let mut rows = vec![heading_row(measured.stage.clone())];
     for figure in &measured.figures {
         let name = format!("  {}", figure.name);
         rows.push(match figure.reference {
             Some((reference, description)) => comparison_row(&name, figure.value, figure.unit, reference, description),
-            None => plain_row(&name, figure.value, figure.unit, ""),
+            None => build_row_without_baseline(&name, figure.value, figure.unit, ""),
         });
     }
     rows
 }
 
-fn withdrawal_rows(measured: &WithdrawalBenchResults) -> [Row; 2] {
+fn build_withdrawal_latency_rows(measured: &WithdrawalBenchResults) -> [Row; 2] {
     let what = format!("withdrawn at all of {} hubs, median of {}", withdrawal::HUBS, measured.samples);
     [
         comparison_row(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
@@ -136,7 +136,7 @@ fn withdrawal_rows(measured: &WithdrawalBenchResults) -> [Row; 2] {
     ]
 }
 
-fn attachment_rows(measured: &AttachmentBenchResults) -> [Row; 7] {
+fn build_attachment_benchmark_rows(measured: &AttachmentBenchResults) -> [Row; 7] {
     let rate = |what: &str, figure| comparison_row(what, figure, " MiB/s", measured.openssl_per_s, "by openssl dgst");
     let memory = |what: &str, mib: u64| comparison_row(what, mib as f64, " MiB", ATTACHMENT_MIB_MAX, "at most");
     let alert =
@@ -157,7 +157,7 @@ fn slowest_sample_row(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
     comparison_row(what, most, " ms", limit, &format!("at most; median {}", format_amount(median, " ms")))
 }
 
-fn bridge_rows(measured: &BridgeBenchResults) -> [Row; 5] {
+fn build_bridge_benchmark_rows(measured: &BridgeBenchResults) -> [Row; 5] {
     let what = format!("{} objects across a bridge", measured.objects);
     let samples = measured.samples;
     let memory = |what, mib: u64| comparison_row(what, mib as f64, " MiB", BRIDGE_MIB_MAX, "at most");
@@ -170,7 +170,7 @@ fn bridge_rows(measured: &BridgeBenchResults) -> [Row; 5] {
     ]
 }
 
-fn history_rows(measured: &HistoryBenchResults) -> [Row; 4] {
+fn build_history_delivery_rows(measured: &HistoryBenchResults) -> [Row; 4] {
     let memory = |hub: &str, mib: u64| {
         comparison_row(&format!("peak memory of {hub}"), mib as f64, " MiB", HISTORY_MIB_MAX, "at most")
     };
@@ -184,7 +184,7 @@ fn history_rows(measured: &HistoryBenchResults) -> [Row; 4] {
     ]
 }
 
-fn matching_rows(measured: &MatchingBenchResults) -> [Row; 3] {
+fn build_private_matching_rows(measured: &MatchingBenchResults) -> [Row; 3] {
     let offer = format!("an offer of {} values, processor time", measured.offered);
     let query = format!("{} values against {} hubs, slowest", matching::ASKED, matching::HOLDERS);
     [
@@ -194,7 +194,7 @@ fn matching_rows(measured: &MatchingBenchResults) -> [Row; 3] {
     ]
 }
 
-fn alert_rows(measured: &AlertBenchResults) -> Vec<Row> {
+fn build_alert_latency_rows(measured: &AlertBenchResults) -> Vec<Row> {
     let [_, p99] = measured.bulk.webhook_ms;
     let target = comparison_row("an alert to nine hubs during an import, p99", p99, " ms", ALERT_MS_MAX, "at most");
     let bulk = alert_phase_rows(&format!("{} events in bulk", measured.imported), &measured.bulk);
@@ -217,7 +217,7 @@ fn alert_phase_rows(when: &str, phase: &AlertLatencies) -> Vec<Row> {
 }
 
 /// Compares the searches at the large size with those at the small one, and with the search for one value.
-fn search_rows(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
+fn build_search_timing_rows(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
     let at_small = format!("at {}", small.events);
     let mut rows = vec![heading_row(format!("holding {} events:", large.events))];
 
@@ -244,7 +244,7 @@ fn memory_and_restart_rows(small: &SearchBenchResults, large: &SearchBenchResult
     ]
 }
 
-fn postgres_rows(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec<Row> {
+fn build_backend_comparison_rows(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec<Row> {
     let mut rows = vec![comparison_row(
         "PostgreSQL: bulk publish",
         postgres.published_per_s,
@@ -269,7 +269,7 @@ fn postgres_rows(BackendComparison { embedded, postgres }: &BackendComparison) -
 
 /// A row for each analysis request and each page, compared with its limit, then rows for the first count and
 /// memory.
-fn console_rows(measured: &ConsoleBenchResults) -> Vec<Row> {
+fn build_console_benchmark_rows(measured: &ConsoleBenchResults) -> Vec<Row> {
     let mut rows = Vec::new();
     for (what, timings) in [("analysis", &measured.analysis), ("console", &measured.pages)] {
         rows.push(heading_row(format!("{what}, holding {} events:", measured.events)));
@@ -284,9 +284,14 @@ fn console_rows(measured: &ConsoleBenchResults) -> Vec<Row> {
         }
     }
 
-    rows.push(plain_row("  first count", measured.first_count_s, " s", "after a start or a change of policy"));
+    rows.push(build_row_without_baseline(
+        "  first count",
+        measured.first_count_s,
+        " s",
+        "after a start or a change of policy",
+    ));
     if let Some(mib) = measured.resident_mib {
-        rows.push(plain_row("  memory", mib as f64, " MiB", "resident at the end"));
+        rows.push(build_row_without_baseline("  memory", mib as f64, " MiB", "resident at the end"));
     }
     if let Some(mib) = measured.catalogue_mib {
         rows.push(comparison_row("  memory that the catalogues add", mib as f64, " MiB", CATALOGUE_MIB_MAX, "limit"));
@@ -299,7 +304,7 @@ fn delivery_rows(measured: &DeliveryBenchResults) -> Vec<Row> {
     let what = format!("{} events, stored at two hubs", measured.events);
     let mut rows = vec![match measured.mosquitto_per_s {
         Some(peer) => comparison_row(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
-        None => plain_row(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
+        None => build_row_without_baseline(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
     }];
 
     rows.extend(event_cost_rows(measured, 0, "publisher"));
@@ -312,11 +317,13 @@ fn event_cost_rows(measured: &DeliveryBenchResults, side: usize, hub: &str) -> V
     let event = measured.bytes_per_event as f64;
     let bytes = |what: &str, bytes: [f64; 2]| comparison_row(what, bytes[side], " B", event, "the event");
     let mut rows = vec![
-        plain_row(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
-        plain_row("    rows written", measured.rows_written[side], "", "per event"),
-        plain_row("    lookups and scans", measured.reads[side], "", "per event"),
+        build_row_without_baseline(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
+        build_row_without_baseline("    rows written", measured.rows_written[side], "", "per event"),
+        build_row_without_baseline("    lookups and scans", measured.reads[side], "", "per event"),
     ];
-    rows.extend(measured.allocations[side].map(|count| plain_row("    allocations", count, "", "per event")));
+    rows.extend(
+        measured.allocations[side].map(|count| build_row_without_baseline("    allocations", count, "", "per event")),
+    );
 
     rows.extend([
         bytes("    bytes written", measured.bytes_written),
@@ -340,10 +347,10 @@ fn throughput_rows(measured: &Throughput, limits: &SignatureRates) -> [Row; 2] {
     ]
 }
 
-fn intelmq_rows(measured: &IntelMqBenchResults) -> [Row; 4] {
+fn build_intelmq_benchmark_rows(measured: &IntelMqBenchResults) -> [Row; 4] {
     let row = |what: &str, rate| match measured.peer_per_s {
         Some(peer) => comparison_row(what, rate, "/s", peer, "one IntelMQ bot, no queue"),
-        None => plain_row(what, rate, "/s", "IntelMQ is not installed"),
+        None => build_row_without_baseline(what, rate, "/s", "IntelMQ is not installed"),
     };
     [
         row(&format!("IntelMQ: {} events acknowledged", measured.events), measured.acknowledged_per_s),
@@ -353,23 +360,38 @@ fn intelmq_rows(measured: &IntelMqBenchResults) -> [Row; 4] {
     ]
 }
 
-fn constituent_rows(measured: &ConstituentBenchResults) -> [Row; 4] {
+fn build_constituent_benchmark_rows(measured: &ConstituentBenchResults) -> [Row; 4] {
     let matched = format!("  {} IntelMQ events matched, after a start", measured.events);
     [
-        plain_row(&format!("{} constituents imported from CSV", measured.accounts), measured.import_s, " s", ""),
+        build_row_without_baseline(
+            &format!("{} constituents imported from CSV", measured.accounts),
+            measured.import_s,
+            " s",
+            "",
+        ),
         comparison_row(&matched, measured.match_s, " s", MATCH_S_MAX, "at most"),
         comparison_row("  again", measured.again_s, " s", measured.match_s, "after a start"),
         comparison_row("  what concerns one of them", measured.one_ms, " ms", PAGE_MS_MAX, "for a page"),
     ]
 }
 
-fn lake_rows(measured: &LakeBenchResults) -> [Row; 4] {
+fn build_lake_export_rows(measured: &LakeBenchResults) -> [Row; 4] {
     let what = format!("lake: {} observables exported", measured.observables);
     [
         comparison_row(&what, measured.exported_per_s, "/s", measured.searched_per_s, "restSearch"),
-        plain_row("  peak memory", measured.peak_mib as f64, " MiB", "of the whole hub, from its start"),
-        plain_row("  size", measured.bytes_per_row, " B", &format!("per observable, in {} files", measured.files)),
-        plain_row(
+        build_row_without_baseline(
+            "  peak memory",
+            measured.peak_mib as f64,
+            " MiB",
+            "of the whole hub, from its start",
+        ),
+        build_row_without_baseline(
+            "  size",
+            measured.bytes_per_row,
+            " B",
+            &format!("per observable, in {} files", measured.files),
+        ),
+        build_row_without_baseline(
             "  export again after a withdrawal",
             measured.withdrawal_s,
             " s",
@@ -416,7 +438,7 @@ fn latency_rows(measured: &Latency) -> [Row; 3] {
     ]
 }
 
-fn misp_rows(measured: &MispBenchResults) -> Vec<Row> {
+fn build_misp_benchmark_rows(measured: &MispBenchResults) -> Vec<Row> {
     let attributes = |what: &str, rate| comparison_row(what, rate, "/s", measured.json_per_s, "JSON parse and write");
     let added = measured.added_per_s.iter().map(|(way, rate)| {
         attributes(&format!("MISP: attributes added, {} x {}", way.at_a_time, way.attributes), *rate)
@@ -424,7 +446,7 @@ fn misp_rows(measured: &MispBenchResults) -> Vec<Row> {
     let per_mib = |what, ms| comparison_row(what, ms, " ms/MiB", measured.json_ms_per_mib, "JSON parse and write");
     let others = [
         attributes("MISP: attributes searched", measured.searched_per_s),
-        plain_row(&format!("MISP: pull {} events", measured.pulled), measured.pull_s, " s", ""),
+        build_row_without_baseline(&format!("MISP: pull {} events", measured.pulled), measured.pull_s, " s", ""),
         per_mib("MISP: first large event", measured.large_ms_per_mib),
         per_mib("MISP: slowest invalid document", measured.refused_ms_per_mib),
     ];

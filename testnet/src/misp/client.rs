@@ -36,11 +36,16 @@ impl Client {
 
     /// Adds an account with these options of `cresset account add`.
     pub(crate) fn create_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<Self> {
-        Self::create_account_in(hub, "CERT Example", name, options)
+        Self::create_account_in_organisation(hub, "CERT Example", name, options)
     }
 
     /// Like [`Self::create_account`], for an account of this organisation.
-    pub(crate) fn create_account_in(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<Self> {
+    pub(crate) fn create_account_in_organisation(
+        hub: &Hub<'_>,
+        organisation: &str,
+        name: &str,
+        options: &str,
+    ) -> Result<Self> {
         let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
         arguments.extend(options.split_whitespace());
         let added: NewAccountOutput = serde_json::from_slice(&hub.run_cli(&arguments, &[0])?.stdout)?;

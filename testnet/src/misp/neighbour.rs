@@ -81,7 +81,7 @@ pub(super) async fn pull_events_and_sightings(
             pull_event(own, remote, uuid).await?;
         }
         if line["sighting_timestamp"] != "0" && own.event(uuid).is_some() {
-            pull_sightings(own, remote, uuid).await?;
+            pull_event_sightings(own, remote, uuid).await?;
         }
     }
 
@@ -103,7 +103,7 @@ async fn pull_event(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> 
     Ok(())
 }
 
-async fn pull_sightings(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
+async fn pull_event_sightings(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> Result<()> {
     let query = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [uuid] });
     let response = remote.send_request(Method::POST, "sightings/restSearch/event", "", Some(query)).await?;
     let mut document: Value = response.json().await?;

@@ -32,7 +32,7 @@ pub(super) fn build_router(misp: Arc<MockMispServer>) -> Router {
         .route("/events/index", post(handle_event_index))
         .route("/events/view/{event}", get(handle_view_event))
         .route("/events/view/{event}/{*named}", get(handle_view_event))
-        .route("/events/filterEventIdsForPush", post(handle_filter_events))
+        .route("/events/filterEventIdsForPush", post(list_wanted_event_uuids))
         .route("/events/add/{*named}", post(handle_add_event))
         .route("/events/edit/{event}/{*named}", post(handle_edit_event))
         .route("/events/delete/{event}", post(handle_delete_event))
@@ -47,14 +47,14 @@ pub(super) fn build_router(misp: Arc<MockMispServer>) -> Router {
         .route("/analyst_data/filterAnalystDataForPush", post(async || Json(json!([]))))
         // Sightings, the reports that a value was seen.
         .route("/sightings/restSearch/event", post(handle_search_sightings))
-        .route("/sightings/filterSightingUuidsForPush/{event}", post(handle_filter_sightings))
+        .route("/sightings/filterSightingUuidsForPush/{event}", post(list_already_stored_sightings))
         .route("/sightings/bulkSaveSightings/{event}", post(handle_add_sightings))
-        .layer(from_fn_with_state(misp.clone(), authenticate_and_count))
+        .layer(from_fn_with_state(misp.clone(), authenticate_and_count_request))
         .with_state(misp)
 }
 
 /// Refuses unknown keys, and counts the calls of known ones.
-async fn authenticate_and_count(
+async fn authenticate_and_count_request(
     State(misp): State<Arc<MockMispServer>>,
     path: MatchedPath,
     request: Request,
@@ -128,7 +128,7 @@ async fn handle_view_event(
     }
 }
 
-async fn handle_filter_events(
+async fn list_wanted_event_uuids(
     State(misp): State<Arc<MockMispServer>>,
     Json(offers): Json<Vec<Value>>,
 ) -> Json<Vec<Value>> {
@@ -181,7 +181,7 @@ async fn handle_search_sightings(State(misp): State<Arc<MockMispServer>>, Json(q
 }
 
 /// Returns the offered sightings that this server already has.
-async fn handle_filter_sightings(
+async fn list_already_stored_sightings(
     State(misp): State<Arc<MockMispServer>>,
     Path(event): Path<String>,
     Json(offered): Json<Vec<Value>>,

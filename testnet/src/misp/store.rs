@@ -48,7 +48,7 @@ impl MockMispStore {
         event["locked"] = json!(true);
         event["Orgc"]["local"] = json!(event["Orgc"]["uuid"] == self.organisation["uuid"]);
         let event = match self.events.get(&uuid).cloned() {
-            Some(known) if !may_replace(&known, parse_saved_timestamp(&event)) => {
+            Some(known) if !may_sync_replace_event(&known, parse_saved_timestamp(&event)) => {
                 return Err("It is not newer, or was created here.");
             }
             Some(mut known) => {
@@ -93,7 +93,7 @@ impl MockMispStore {
 
     /// Whether another server's version is wanted.
     pub(super) fn accepts_version(&self, uuid: &str, version: u64) -> bool {
-        self.events.get(uuid).is_none_or(|known| may_replace(known, version))
+        self.events.get(uuid).is_none_or(|known| may_sync_replace_event(known, version))
     }
 
     fn store_under_own_organisation(&mut self, mut event: Value) -> Option<()> {
@@ -105,7 +105,7 @@ impl MockMispStore {
 }
 
 /// Synchronisation may replace only a locked (received) event, and only with a newer version.
-fn may_replace(known: &Value, version: u64) -> bool {
+fn may_sync_replace_event(known: &Value, version: u64) -> bool {
     known["locked"] == json!(true) && parse_saved_timestamp(known) < version
 }
 

@@ -49,7 +49,7 @@ pub(super) fn find_output_differences(
         for &account in output.accounts() {
             // Each account reads a costly output at one hub, in turn. The other outputs show what each hub holds.
             members.rotate_left(1);
-            let count = if output.is_costly() { 1 } else { members.len() };
+            let count = if output.renders_all_objects_per_request() { 1 } else { members.len() };
             views.extend(members.iter().take(count).map(|&member| View { member, account, output }));
         }
     }
@@ -64,7 +64,7 @@ fn compare_view_with_model(
     uuids: &BTreeMap<u32, Uuids>,
     view: View,
 ) -> Result<Vec<Fault>> {
-    let shown = view.read_markers(hubs, model, uuids)?;
+    let shown = view.read_visible_marker_words(hubs, model, uuids)?;
     let place = format!("{} for {} at {}", to_word(&view.output), to_word(&view.account), to_word(&view.member));
 
     let mut faults = Vec::new();

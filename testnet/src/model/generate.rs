@@ -51,8 +51,12 @@ impl Generator {
     /// triple.
     ///
     /// Returns a random `percent` of the triples, merged into at most two sequences.
-    pub(super) fn generate_triples(&mut self, disturbance: Disturbance, percent: usize) -> Result<Vec<Vec<Step>>> {
-        let triples = self.draw_all_triples(disturbance)?;
+    pub(super) fn generate_disturbed_action_pair_sequences(
+        &mut self,
+        disturbance: Disturbance,
+        percent: usize,
+    ) -> Result<Vec<Vec<Step>>> {
+        let triples = self.generate_all_placed_action_pairs(disturbance)?;
         let mut triples = self.draw(Just(triples).prop_shuffle())?;
         triples.truncate((triples.len() * percent).div_ceil(100));
 
@@ -66,18 +70,23 @@ impl Generator {
     }
 
     /// Draws a triple for each change, restriction, order and placement that is possible.
-    fn draw_all_triples(&mut self, disturbance: Disturbance) -> Result<Vec<Vec<PlacedAction>>> {
+    fn generate_all_placed_action_pairs(&mut self, disturbance: Disturbance) -> Result<Vec<Vec<PlacedAction>>> {
         let mut triples = Vec::new();
         for actions in list_action_pairs() {
-            for phases in list_placements(disturbance) {
-                triples.extend(self.draw_triple(triples.len() as u32, disturbance, phases, actions)?);
+            for phases in list_phase_pairs_around_disturbance(disturbance) {
+                triples.extend(self.generate_feasible_action_pair(
+                    triples.len() as u32,
+                    disturbance,
+                    phases,
+                    actions,
+                )?);
             }
         }
         Ok(triples)
     }
 
     /// Draws objects until both actions are possible with one.
-    fn draw_triple(
+    fn generate_feasible_action_pair(
         &mut self,
         number: u32,
         disturbance: Disturbance,
@@ -106,7 +115,7 @@ impl Generator {
         disturbances: &[Disturbance],
         wanted_steps: usize,
     ) -> Result<Vec<Step>> {
-        let objects = self.draw_objects(wanted_steps)?;
+        let objects = self.generate_publishable_objects(wanted_steps)?;
 
         // The model runs along, so that only possible actions are drawn.
         let mut model = Model::default();
@@ -114,7 +123,7 @@ impl Generator {
         for _ in 0..RANDOM_DISTURBANCES {
             steps.extend(self.draw_and_apply_actions(&objects, &mut model)?);
             let disturbance = self.draw(select(disturbances.to_vec()))?;
-            steps.extend(self.draw_disturbed_phase(disturbance, &objects, &mut model)?);
+            steps.extend(self.generate_and_apply_disturbance_steps(disturbance, &objects, &mut model)?);
         }
 
         steps.extend(self.draw_and_apply_actions(&objects, &mut model)?);
@@ -122,7 +131,7 @@ impl Generator {
     }
 
     /// Draws enough publishable objects for about `wanted_steps` steps.
-    fn draw_objects(&mut self, wanted_steps: usize) -> Result<Vec<Object>> {
+    fn generate_publishable_objects(&mut self, wanted_steps: usize) -> Result<Vec<Object>> {
         let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
         let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
         let can_be_published = |object: &Object| Model::default().apply_action(*object, Action::Publish).is_some();
@@ -132,7 +141,7 @@ impl Generator {
     }
 
     /// Begins and ends a disturbance, with random actions in between if it lasts.
-    fn draw_disturbed_phase(
+    fn generate_and_apply_disturbance_steps(
         &mut self,
         disturbance: Disturbance,
         objects: &[Object],
@@ -141,7 +150,7 @@ impl Generator {
         model.advance_to(0);
         model.begin_disturbance(disturbance);
         let mut steps = vec![Step::Begin(disturbance)];
-        if disturbance.is_lasting() {
+        if disturbance.allows_origin_actions_meanwhile() {
             steps.extend(self.draw_and_apply_actions(objects, model)?);
         }
         model.end_disturbance();
@@ -197,9 +206,9 @@ fn list_action_pairs() -> Vec<[Action; 2]> {
 }
 
 /// The phases of two actions if the disturbance comes last, second or first. If it lasts, it covers those next to it.
-fn list_placements(disturbance: Disturbance) -> [[Phase; 2]; 3] {
+fn list_phase_pairs_around_disturbance(disturbance: Disturbance) -> [[Phase; 2]; 3] {
     use Phase::{After, Before, During};
-    if disturbance.is_lasting() {
+    if disturbance.allows_origin_actions_meanwhile() {
         [[Before, During], [During, After], [During, During]]
     } else {
         [[Before, Before], [Before, After], [After, After]]

@@ -86,7 +86,10 @@ impl<'a> Hubs<'a> {
             // The person and the system belong to the hub's organisation; every other account has its own.
             let name = if *account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(account) };
             let organisation = if *account <= Account::System { "National CERT" } else { &name };
-            self.clients.insert((member, *account), Client::create_account_in(&hub, organisation, &name, options)?);
+            self.clients.insert(
+                (member, *account),
+                Client::create_account_in_organisation(&hub, organisation, &name, options)?,
+            );
         }
         Ok(())
     }
@@ -112,7 +115,7 @@ impl<'a> Hubs<'a> {
     }
 
     /// Sends a request about the situation report. Like `cresset report`, it waits while the hub is still counting.
-    pub(super) fn post_once_counted(&self, member: Member, target: &str, request: &Value) -> Result<Value> {
+    pub(super) fn post_retrying_while_busy(&self, member: Member, target: &str, request: &Value) -> Result<Value> {
         poll_until_some("the report's count", COUNT_DEADLINE, || {
             match self.post_to_control_socket(member, target, request) {
                 Err(error) if error.to_string().starts_with("busy:") => Err(error),

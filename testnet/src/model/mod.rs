@@ -125,7 +125,7 @@ fn load_and_generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> 
 
     let disturbances = if options.only.is_empty() { Disturbance::value_variants() } else { &options.only };
     if let Some(percent) = options.triples {
-        sequences.extend(generate_triple_sequences(options.seed, disturbances, percent)?);
+        sequences.extend(generate_action_pair_sequences(options.seed, disturbances, percent)?);
     }
     sequences.extend(generate_random_sequences(options.seed, disturbances, options.random.unwrap_or_default())?);
 
@@ -138,11 +138,12 @@ fn load_and_generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> 
 }
 
 /// Generates the sequences that cover `percent` of the triples of each disturbance.
-fn generate_triple_sequences(seed: u64, disturbances: &[Disturbance], percent: u8) -> Result<Vec<Sequence>> {
+fn generate_action_pair_sequences(seed: u64, disturbances: &[Disturbance], percent: u8) -> Result<Vec<Sequence>> {
     let mut sequences = Vec::new();
     for disturbance in disturbances {
         let name = to_word(disturbance);
-        let parts = Generator::new(seed, &name).generate_triples(*disturbance, percent.into())?;
+        let parts =
+            Generator::new(seed, &name).generate_disturbed_action_pair_sequences(*disturbance, percent.into())?;
         for (part, steps) in (1..).zip(parts) {
             sequences.push(Sequence { name: format!("{name}-{part}"), steps });
         }

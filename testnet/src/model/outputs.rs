@@ -55,7 +55,7 @@ impl Output {
     }
 
     /// Whether it converts or renders every object for each request.
-    pub(super) fn is_costly(self) -> bool {
+    pub(super) fn renders_all_objects_per_request(self) -> bool {
         matches!(
             self,
             Self::Lookup | Self::MispEvents | Self::MispGreenCsv | Self::MispFeed | Self::Taxii | Self::Intelmq
@@ -100,7 +100,7 @@ impl View {
     /// Reads everything that one account gets from one of a hub's outputs, such as a block list or the MISP API,
     /// and returns the markers in it. A marker is a unique word that the test put into published content. Comparing
     /// them with the `model` of what should be visible reveals leaks and losses.
-    pub(super) fn read_markers(
+    pub(super) fn read_visible_marker_words(
         self,
         hubs: &Hubs<'_>,
         model: &Model,
@@ -141,7 +141,7 @@ impl View {
     fn read_report_draft(self, hubs: &Hubs<'_>) -> Result<String> {
         let account = if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(&self.account) };
         let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
-        Ok(hubs.post_once_counted(self.member, "/v1/report", &request)?.to_string())
+        Ok(hubs.post_retrying_while_busy(self.member, "/v1/report", &request)?.to_string())
     }
 
     fn read_notes(

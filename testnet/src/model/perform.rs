@@ -64,7 +64,7 @@ impl Performer<'_> {
     fn add_report_comment(&self, text: &str) -> Result<()> {
         let entry = json!({ "id": self.uuid()?, "state": "pinned", "comment": text });
         let change = json!({ "change": { "report": { "days": REPORT_DAYS }, "entry": entry } });
-        self.hubs.post_once_counted(self.object.partner, "/v1/report/draft", &change).map(drop)
+        self.hubs.post_retrying_while_busy(self.object.partner, "/v1/report/draft", &change).map(drop)
     }
 
     /// Adds the object to the partner's case, which is opened first if `new_case` gives its name and first entry.
@@ -154,11 +154,11 @@ impl Performer<'_> {
             fields.extend([("row", row.as_str()), ("remove", row)]);
         }
         let (plan_path, _) = self.submit_form("/write", &fields)?;
-        self.release_plan(&plan_path)
+        self.confirm_publication_in_console(&plan_path)
     }
 
     /// Opens a plan in the console, and releases it under the digest that the page shows.
-    fn release_plan(&self, plan_path: &str) -> Result<()> {
+    fn confirm_publication_in_console(&self, plan_path: &str) -> Result<()> {
         let (_, plan) = self.submit_form(plan_path, &[("open", "yes")])?;
         ensure!(plan.contains(r#"name="action" value="release""#), "the plan has no Release button");
         self.submit_form(

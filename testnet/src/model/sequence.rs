@@ -194,7 +194,7 @@ impl Run<'_> {
 
     fn end_disturbance(&mut self) -> Result<()> {
         self.await_idle_and_advance_model(ACTION_TIME)?;
-        if self.model.situation.disturbance.is_some_and(Disturbance::is_lasting) {
+        if self.model.situation.disturbance.is_some_and(Disturbance::allows_origin_actions_meanwhile) {
             self.check_outputs_and_record_faults(Output::QUICK)?;
         }
 

@@ -164,7 +164,7 @@ pub(super) enum Disturbance {
 
 impl Disturbance {
     /// Whether the origin acts between its beginning and its end.
-    pub(super) fn is_lasting(self) -> bool {
+    pub(super) fn allows_origin_actions_meanwhile(self) -> bool {
         use Disturbance::*;
         !matches!(
             self,

@@ -74,7 +74,7 @@ impl SentDemoAlerts {
 
         for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
             let related = if number + 1 == PLAN.len() { related } else { &[] };
-            self.0.push((planned, send_and_acknowledge(network, planned, related)?));
+            self.0.push((planned, send_and_acknowledge_alert(network, planned, related)?));
         }
 
         if day == LAST_DAY {
@@ -108,7 +108,7 @@ impl SentDemoAlerts {
 }
 
 /// Sends an alert, has the other hubs acknowledge it, and returns its id.
-fn send_and_acknowledge(network: &mut Network<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
+fn send_and_acknowledge_alert(network: &mut Network<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
     let hubs = network.hubs().count();
     let sender = planned.hub % hubs;
     let id = send_demo_alert(&network.hub(sender), planned, related)?;

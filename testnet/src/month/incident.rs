@@ -25,14 +25,14 @@ const CONSTITUENTS: [(&str, &str, &str, &str); 3] = [
 
 /// Publishes what the hubs found on the last day. Returns the UUIDs of the objects that the critical alert refers to.
 pub(super) fn set_up_demo_incident(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
-    let related = publish_findings(hubs, author)?;
+    let related = publish_incident_advisory_and_events(hubs, author)?;
     publish_infection(&hubs[0], author.now)?;
     hubs.iter().try_for_each(|hub| add_constituents_and_catalogue(hub, author.now))?;
     Ok(related)
 }
 
 /// Publishes the advisory and two events about the web shell, and returns their UUIDs.
-fn publish_findings(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
+fn publish_incident_advisory_and_events(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
     let hub = |n: usize| &hubs[n % hubs.len()];
     let web_shell = [
         ("ip-dst", "Network activity", COMMAND_SERVER, "Command server of the web shell"),

@@ -139,7 +139,7 @@ impl DemoDataGenerator<'_> {
     }
 
     /// A document in another format, with the ending of its file name.
-    pub(super) fn generate_other_document(&mut self, turn: u64) -> (&'static str, String) {
+    pub(super) fn generate_non_misp_document(&mut self, turn: u64) -> (&'static str, String) {
         let campaign = self.pick_campaign();
         match turn % 6 {
             0 => ("json", self.generate_stix_bundle(campaign).to_string()),

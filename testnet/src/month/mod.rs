@@ -104,11 +104,11 @@ fn simulate_day_at_hub(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'
     // 1 January 1970 was a Thursday.
     let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
     let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
-    let events = publish_open_events(hub, author, most)?;
+    let events = publish_green_and_clear_events(hub, author, most)?;
 
     let turn = author.day + n as u64 * 2;
     if !is_weekend {
-        publish_weekday_documents(hub, author, turn, group)?;
+        publish_amber_and_mixed_formats(hub, author, turn, group)?;
     }
 
     // Every thirteenth day, the hub withdraws an event.
@@ -122,7 +122,7 @@ fn simulate_day_at_hub(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'
 }
 
 /// Publishes and returns up to `most` events for everybody. The third is TLP:CLEAR, the others TLP:GREEN.
-fn publish_open_events(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, most: u64) -> Result<Vec<Value>> {
+fn publish_green_and_clear_events(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, most: u64) -> Result<Vec<Value>> {
     let count = author.random.next_in_range(most / 2..most + 1);
     let events = Vec::from_iter((0..count).map(|n| author.generate_event(if n == 2 { "clear" } else { "green" })));
     if !events.is_empty() {
@@ -132,13 +132,18 @@ fn publish_open_events(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, most: 
 }
 
 /// Publishes a TLP:AMBER event for the group on every second turn, and a document in another format on each.
-fn publish_weekday_documents(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, turn: u64, group: &str) -> Result<()> {
+fn publish_amber_and_mixed_formats(
+    hub: &Hub<'_>,
+    author: &mut DemoDataGenerator<'_>,
+    turn: u64,
+    group: &str,
+) -> Result<()> {
     if turn.is_multiple_of(2) {
         let file = write_hub_file(hub, "events.json", &author.generate_event("amber").to_string())?;
         hub.publish(&file, &["--group", group])?;
     }
 
-    let (ending, document) = author.generate_other_document(turn);
+    let (ending, document) = author.generate_non_misp_document(turn);
     hub.publish(&write_hub_file(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
     Ok(())
 }

@@ -72,10 +72,12 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
         [program @ ("cresset" | "cresset-pki" | "cresset-audit"), arguments @ ..] => {
             run_command_for_facts(&mut build_json_command(workspace, program, arguments), call, pinned)
         }
-        ["in", directory, "cresset-pki", arguments @ ..] => {
-            run_command_for_facts(&mut build_confirmed_command(workspace, directory, arguments)?, call, pinned)
-        }
-        other => files::run_file_call(&workspace.root, other).map(no_facts),
+        ["in", directory, "cresset-pki", arguments @ ..] => run_command_for_facts(
+            &mut build_auto_confirming_pki_command(workspace, directory, arguments)?,
+            call,
+            pinned,
+        ),
+        other => files::run_transcript_file_operation(&workspace.root, other).map(no_facts),
     }
 }
 
@@ -150,7 +152,7 @@ fn build_json_command(workspace: &Workspace, program: &str, arguments: &[&str]) 
 }
 
 /// A `cresset-pki` command in `directory` that gets "yes" for every question.
-fn build_confirmed_command(workspace: &Workspace, directory: &str, arguments: &[&str]) -> Result<Command> {
+fn build_auto_confirming_pki_command(workspace: &Workspace, directory: &str, arguments: &[&str]) -> Result<Command> {
     let (reader, mut writer) = std::io::pipe()?;
     writer.write_all("yes\n".repeat(CONFIRMATIONS).as_bytes())?;
     drop(writer);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 
 /// Runs the call with these words. Its paths are relative to `root`.
-pub(super) fn run_file_call(root: &Path, words: &[&str]) -> Result<()> {
+pub(super) fn run_transcript_file_operation(root: &Path, words: &[&str]) -> Result<()> {
     match words {
         ["remove", directory] => fs::remove_dir_all(root.join(directory))?,
         ["move", from, to] => fs::rename(root.join(from), create_parent_directories_for(root, to)?)?,

@@ -113,7 +113,7 @@ pub(super) fn generate_release_data_archive(
     increments::export_next_scheduled_bundle(&mut network, AUSTRIA, root, "unwatched")?;
 
     // Take a backup and carry on, so that the backup is older than the hub's data.
-    back_up_and_publish(network.hub(AUSTRIA), root, &inputs)?;
+    back_up_then_publish_event(network.hub(AUSTRIA), root, &inputs)?;
 
     // What Estonia misses now, it must read with a later release.
     network.stop_hub(ESTONIA)?;
@@ -128,7 +128,7 @@ pub(super) fn generate_release_data_archive(
 
     // Write down what later tests must know about this run, and pack the files.
     complete_and_write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
-    pack_with_dump(&story, &programs, release, root, scratch)
+    pack_archive_with_postgres_dump(&story, &programs, release, root, scratch)
 }
 
 /// Creates a clock that is one ten-minute logging period (slot) in the past. The run later skips a slot, and so ends at
@@ -190,7 +190,7 @@ fn restart_with_connectors(
 }
 
 /// Backs up a hub into `root`, then publishes an event, which stays in the database's write-ahead log.
-fn back_up_and_publish(hub: Hub<'_>, root: &Path, inputs: &Path) -> Result<()> {
+fn back_up_then_publish_event(hub: Hub<'_>, root: &Path, inputs: &Path) -> Result<()> {
     ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
     hub.backup(Path::new(BACKUP))?;
     run_expecting_exit_codes(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
@@ -199,7 +199,7 @@ fn back_up_and_publish(hub: Hub<'_>, root: &Path, inputs: &Path) -> Result<()> {
 }
 
 /// Packs `root` with a PostgreSQL dump. That is made from an unpacked copy, so the archive is packed twice.
-fn pack_with_dump(
+fn pack_archive_with_postgres_dump(
     story: &StepReporter,
     programs: &Programs,
     release: &Path,
@@ -280,7 +280,7 @@ fn populate_objects_and_queues(network: &mut Network<'_>, inputs: &Path, group: 
     }
 
     publish_own_objects(austria, inputs, group)?;
-    publish_received_objects(network, inputs, group)?;
+    publish_objects_from_peer_hubs(network, inputs, group)?;
 
     // Files that later calls publish.
     for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp", "imported"] {
@@ -305,7 +305,7 @@ fn publish_own_objects(austria: Hub<'_>, inputs: &Path, group: &str) -> Result<(
 }
 
 /// Has the other hubs publish the objects that Austria receives.
-fn publish_received_objects(network: &Network<'_>, inputs: &Path, group: &str) -> Result<()> {
+fn publish_objects_from_peer_hubs(network: &Network<'_>, inputs: &Path, group: &str) -> Result<()> {
     let layers = inputs.join("layers.json");
     std::fs::write(&layers, fixture::layers(group)?.to_string())?;
     network.hub(LUXEMBOURG).publish(&layers, &["--to", "AT", "--group", GROUP.name])?;

@@ -127,7 +127,7 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
         let replayed = replay_transcript(&recorded, &programs, release, &scratch.join(&name), killed)?;
         let mut missing = recorded.list_missing_facts(&replayed);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
-        check_nothing_is_missing(release, &name, &missing)?;
+        check_no_recorded_facts_missing(release, &name, &missing)?;
         println!("{name}: {} facts of {} calls checked", recorded.fact_count(), recorded.steps.len());
     }
     Ok(())
@@ -151,7 +151,7 @@ fn load_corrected_transcripts(
 }
 
 /// Fails with the first of the `missing` facts of the transcript `name`, if there are any.
-fn check_nothing_is_missing(release: &Path, name: &str, missing: &[String]) -> Result<()> {
+fn check_no_recorded_facts_missing(release: &Path, name: &str, missing: &[String]) -> Result<()> {
     ensure!(
         missing.is_empty(),
         "{name}: {} facts of the release no longer hold:\n{}\n\

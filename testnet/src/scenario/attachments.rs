@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, find_list_entry, wait_for_manifest};
+use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, find_listed_attachment, wait_for_manifest};
 use crate::eventually::poll_until_some;
 use crate::hub::NOT_FOUND;
 use crate::misp::client::Client;
@@ -125,21 +125,21 @@ impl AttachmentScenario<'_> {
         self.wait_for_content()?;
 
         let repeated = bytes_transferred()?.checked_sub(size).context("less than the content has passed")?;
-        self.check_repeated_bytes(bytes_at_kill, repeated)?;
+        self.check_retransmitted_bytes_within_limit(bytes_at_kill, repeated)?;
         self.network.wait_until_connected()
     }
 
     /// Waits until the receiver has the whole content.
     fn wait_for_content(&mut self) -> Result<()> {
         self.network.wait_for(RECEIVER, "the fetch to go on by itself", DEADLINE, |hub| {
-            let entry = find_list_entry(hub, &self.id)?.context("the manifest is gone")?;
+            let entry = find_listed_attachment(hub, &self.id)?.context("the manifest is gone")?;
             ensure!(entry["state"] == "here", "it is {entry}");
             Ok(Some(()))
         })
     }
 
     /// Prints and limits the bytes that passed twice. A transfer that began again from zero would repeat many.
-    fn check_repeated_bytes(&self, bytes_at_kill: u64, repeated: u64) -> Result<()> {
+    fn check_retransmitted_bytes_within_limit(&self, bytes_at_kill: u64, repeated: u64) -> Result<()> {
         self.story.print_text(&format!(
             "Killed after {} MiB; {} KiB passed in addition to the content.",
             bytes_at_kill / MIB,
@@ -204,7 +204,7 @@ impl AttachmentScenario<'_> {
     fn check_attachment_has_not_leaked(&mut self) -> Result<()> {
         self.network.wait_until_synchronised()?;
         let outsider = self.network.hub(OUTSIDER);
-        ensure!(find_list_entry(outsider, &self.id)?.is_none(), "it lists the attachment");
+        ensure!(find_listed_attachment(outsider, &self.id)?.is_none(), "it lists the attachment");
         outsider.run_cli(&["attachment", "get", &self.id], &[NOT_FOUND])?;
         check_attachment_file_is_absent(&outsider.site.data_directory(), &self.id)?;
 

@@ -35,7 +35,7 @@ pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
     founding::found_consortium(&story, &programs, &topology, None)?;
 
-    enable_review(&topology)?;
+    configure_review_of_received_events(&topology)?;
     let mut network = Network::start_connected(&programs, &topology)?;
 
     story.run_step("A delayed publish survives a restart and is cancelled", || {
@@ -55,7 +55,7 @@ pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
 }
 
 /// Sets a limit on size so low that Luxembourg holds the events that it receives for review.
-fn enable_review(topology: &Topology) -> Result<()> {
+fn configure_review_of_received_events(topology: &Topology) -> Result<()> {
     let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config_file());
     config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")
 }

@@ -57,12 +57,16 @@ fn set_up_and_run_drills(story: &StepReporter, mut programs: Programs, directory
     let mut scenario = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
     scenario.austria().backup(&scenario.backup_path())?;
 
-    run_drills(story, &mut scenario, &clock)?;
+    run_data_loss_recovery_steps(story, &mut scenario, &clock)?;
     scenario.network.stop_all()
 }
 
 /// Takes Austria through each kind of loss, and through the recovery from it.
-fn run_drills(story: &StepReporter, scenario: &mut DiskLossScenario<'_>, clock: &ShiftedClock) -> Result<()> {
+fn run_data_loss_recovery_steps(
+    story: &StepReporter,
+    scenario: &mut DiskLossScenario<'_>,
+    clock: &ShiftedClock,
+) -> Result<()> {
     story.run_step("The disk is lost; the backup brings everything back", || scenario.test_restore_from_backup())?;
     story.run_step("Keys are renewed after the backup, then the disk is lost", || {
         scenario.test_restore_after_renewal()

@@ -99,7 +99,9 @@ fn run_alert_steps(scenario: &mut EarlyWarningScenario<'_>, programs: &Programs,
         scenario.send_alert_and_check_notifications()
     })?;
     story.run_step("Austria acknowledges, and Estonia sees it", || scenario.acknowledge_alert_and_await_receipt())?;
-    story.run_step("Luxembourg does not: Estonia is told whom to call", || scenario.check_escalation())?;
+    story.run_step("Luxembourg does not: Estonia is told whom to call", || {
+        scenario.check_escalation_names_duty_contact()
+    })?;
 
     story.run_step("Austria warns the CSIRTs network while its mail server is down", || {
         scenario.test_mail_outage_is_reported()
@@ -162,7 +164,7 @@ impl EarlyWarningScenario<'_> {
         })
     }
 
-    fn check_escalation(&mut self) -> Result<()> {
+    fn check_escalation_names_duty_contact(&mut self) -> Result<()> {
         let (_, call) = self.runtime.block_on(self.sender_chat.wait_for_alert(&self.alert))?;
         let text = call["text"].as_str().unwrap_or_default();
         self.print_quoted(text);

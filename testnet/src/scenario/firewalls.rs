@@ -64,7 +64,7 @@ pub(crate) fn run_firewall_scenario(directory: &Path) -> Result<()> {
         let roster = founding::issue_roster_with_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
         test_carrier_delivers_queued_alert(&mut network, &roster, &alert)
     })?;
-    send_data_through_carrier(&story, &mut network, directory)?;
+    test_delivery_through_relay_hub(&story, &mut network, directory)?;
 
     network.stop_all()?;
     desk.stop()?;
@@ -93,7 +93,7 @@ fn test_carrier_delivers_queued_alert(network: &mut Network<'_>, roster: &Path, 
 }
 
 /// Sends an event, an attachment and an alert through the carrier.
-fn send_data_through_carrier(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_delivery_through_relay_hub(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     story.run_step("A TLP:RED event reaches Luxembourg alone", || {
         test_event_delivery_through_carrier(network, directory)
     })?;

@@ -317,7 +317,7 @@ impl FirstLightDemo<'_, '_> {
     }
 
     fn await_confirmation_and_export_bundles(&mut self, summary: &mut DemoSummary) -> Result<Vec<PathBuf>> {
-        self.wait_until_confirmed()?;
+        self.wait_for_peer_checkpoint_confirmations()?;
         let mut bundles = Vec::new();
         let mut rows = Vec::new();
         for n in 0..HUBS {
@@ -339,7 +339,7 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Waits until the other hubs confirm a checkpoint that covers the event, after which any rewrite is detectable.
-    fn wait_until_confirmed(&mut self) -> Result<()> {
+    fn wait_for_peer_checkpoint_confirmations(&mut self) -> Result<()> {
         self.story.print_text(
             "Waiting about a minute for each hub to record the other hubs' signed checkpoints in its own log.",
         );
@@ -375,12 +375,12 @@ impl FirstLightDemo<'_, '_> {
         }
         audit::write_report(programs, bundles, &self.founded.consortium, self.agreed_at, &report_path(self.directory))?;
 
-        summary.flipped_verdict = self.check_flipped_bit(programs, bundles, &untouched)?;
+        summary.flipped_verdict = self.check_bit_flip_changes_verdict(programs, bundles, &untouched)?;
         Ok(())
     }
 
     /// Audits the bundles with one bit flipped, and returns the verdict, which must differ from that of `untouched`.
-    fn check_flipped_bit(
+    fn check_bit_flip_changes_verdict(
         &mut self,
         programs: &Programs,
         bundles: &[PathBuf],

@@ -120,8 +120,8 @@ fn start_partitioned_network<'a>(programs: &'a Programs, topology: &'a Topology)
 
 fn publish_at_hub_and_twin(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let twin = network.hubs().count() - 1;
-    publish_in_own_half(network, AUSTRIA, directory)?;
-    publish_in_own_half(network, twin, directory)?;
+    publish_within_network_partition(network, AUSTRIA, directory)?;
+    publish_within_network_partition(network, twin, directory)?;
 
     let [north, south] = [LUXEMBOURG, LUXEMBOURG + 2].map(|n| network.hub(n).fetch_log_size_and_root("AT"));
     let (north_size, north_root) = north?;
@@ -134,7 +134,7 @@ fn publish_at_hub_and_twin(story: &StepReporter, network: &mut Network<'_>, dire
 }
 
 /// Publishes an event at hub `n`, and waits until the honest hubs in its half of the network have it.
-fn publish_in_own_half(network: &mut Network<'_>, n: usize, directory: &Path) -> Result<()> {
+fn publish_within_network_partition(network: &mut Network<'_>, n: usize, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, &format!("event-of-{n}"))?;
     let publisher = network.hub(n);
     publisher.publish(&file, &["--lane", "urgent"])?;
@@ -155,7 +155,7 @@ fn connect_halves_and_await_evidence(
     topology: &Topology,
     network: &mut Network<'_>,
 ) -> Result<Vec<EvidenceItem>> {
-    move_luxembourg_south(programs, topology, network)?;
+    move_luxembourg_to_other_partition(programs, topology, network)?;
     let restarted = Timestamp::now();
     network.start_stopped_hub(LUXEMBOURG)?;
 
@@ -174,7 +174,11 @@ fn connect_halves_and_await_evidence(
 }
 
 /// Stops Luxembourg and configures it to dial the southern half, while the northern half still dials it.
-fn move_luxembourg_south(programs: &Programs, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
+fn move_luxembourg_to_other_partition(
+    programs: &Programs,
+    topology: &Topology,
+    network: &mut Network<'_>,
+) -> Result<()> {
     network.stop_hub(LUXEMBOURG)?;
     let bridge = HubSite { network: HALVES[1].to_owned(), ..topology.hubs[LUXEMBOURG].clone() };
     bridge.write_config(&programs.softtoken)
@@ -267,7 +271,8 @@ fn rejoin_with_next_generation(
 ) -> Result<()> {
     let honest: Vec<usize> = honest_hub_indices(network).collect();
     network.stop_hub(network.hubs().count() - 1)?;
-    let recovery = fork_recovery::start_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
+    let recovery =
+        fork_recovery::start_next_log_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
 
     let (uuid, file) = fixture::write_small(&topology.root, "event-of-the-next-generation")?;
     network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;

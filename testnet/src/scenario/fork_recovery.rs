@@ -23,7 +23,7 @@ pub(super) struct ForkRecoveryResult {
 ///
 /// `generation` is also the version of the roster that lists it: no other has been made since the consortium was
 /// founded.
-pub(super) fn start_next_generation(
+pub(super) fn start_next_log_generation(
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,

@@ -31,7 +31,7 @@ pub(crate) fn run_formats_scenario(directory: &Path) -> Result<()> {
         publish_samples_and_check_redaction(&story, &mut network, directory, &SAMPLES)
     })?;
     story.run_step("Their TLP:RED parts never reach the other hub", || {
-        canary::check_no_leak(&story, &network, &uuids)
+        canary::check_canary_reaches_no_peer(&story, &network, &uuids)
     })?;
     story
         .run_step("Any other file comes out byte for byte", || test_opaque_file_round_trip(&mut network, directory))?;

@@ -60,7 +60,7 @@ pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
 
     // Start all four hubs, and check what the newcomers get.
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
-    run_history_steps(&story, &mut consortium, &runtime, &mut webhook, directory)?;
+    check_history_delivery_and_withdrawal(&story, &mut consortium, &runtime, &mut webhook, directory)?;
 
     story.run_step("The auditor replays and lists the history", || {
         test_audit_lists_history(&programs, &mut consortium)
@@ -92,7 +92,7 @@ fn admit_newcomers_and_stop_founders(
 }
 
 /// Checks what the new hubs receive, what they are notified of, and that a withdrawal reaches them.
-fn run_history_steps(
+fn check_history_delivery_and_withdrawal(
     story: &StepReporter,
     consortium: &mut Consortium<'_>,
     runtime: &Runtime,

@@ -189,7 +189,7 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Directory of a member without a log.
-    fn member_directory(&self, name: &str) -> PathBuf {
+    fn associate_member_directory(&self, name: &str) -> PathBuf {
         self.topology.root.join(name)
     }
 
@@ -237,7 +237,7 @@ impl MembersScenario<'_, '_> {
         // The coordinator's own key opens the copy.
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "open"]).arg(&copy);
-        open.arg("--member").arg(keyholder_file(&self.member_directory("office")));
+        open.arg("--member").arg(keyholder_file(&self.associate_member_directory("office")));
         let output = run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
         let opened = String::from_utf8_lossy(&output.stdout);
         ensure!(opened.contains(&canary_name(&self.topology.hubs[0], 3)), "the coordinator reads {opened}");
@@ -250,7 +250,7 @@ impl MembersScenario<'_, '_> {
 
         let mut arguments = vec!["--request".to_owned(), request.display().to_string()];
         for (n, officer) in self.topology.officers.iter().take(QUORUM).enumerate() {
-            let approval = self.member_directory(name).join(format!("approval-{n}.cbor"));
+            let approval = self.associate_member_directory(name).join(format!("approval-{n}.cbor"));
             self.approve_request(officer, &request, &approval)?;
             arguments.extend(["--approval".to_owned(), approval.display().to_string()]);
         }
@@ -259,7 +259,7 @@ impl MembersScenario<'_, '_> {
 
     /// Generates a member's keys, and returns the file with its request to join.
     fn create_member_request(&self, name: &str, role: &str) -> Result<PathBuf> {
-        let directory = self.member_directory(name);
+        let directory = self.associate_member_directory(name);
         std::fs::create_dir(&directory)?;
         let config = format!("role = \"{name}\"\n\n[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n");
         std::fs::write(keyholder_file(&directory), config)?;
@@ -333,7 +333,7 @@ impl MembersScenario<'_, '_> {
     /// Ends the time slot, at which the first hub backs up the private openings of its log entries at its peers.
     fn trigger_and_await_peer_backup(&mut self, clock: &ShiftedClock) -> Result<()> {
         let size = self.network.hub(0).fetch_status()?.size;
-        clock.skip_a_slot()?;
+        clock.advance_one_log_time_slot()?;
         self.network.wait_for(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
             Ok((hub.fetch_status()?.backed_up >= size).then_some(()))
         })?;
@@ -351,7 +351,10 @@ impl MembersScenario<'_, '_> {
 
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);
-        open.arg("--member").arg(keyholder_file(&self.member_directory("court"))).arg("--out").arg(&opened_bundle);
+        open.arg("--member")
+            .arg(keyholder_file(&self.associate_member_directory("court")))
+            .arg("--out")
+            .arg(&opened_bundle);
         run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
         Ok(opened_bundle)
     }

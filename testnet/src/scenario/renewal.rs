@@ -83,7 +83,7 @@ pub(crate) fn run_key_renewal_scenario(directory: &Path) -> Result<()> {
     observations.merge(during_outage);
 
     // Everything that was acknowledged must still be there.
-    story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut network, &observations))?;
+    story.run_step("Nothing is lost", || check_hubs_hold_acknowledged_data(&story, &mut network, &observations))?;
     story.run_step("A certificate is revoked, and a roster overrules that", || {
         scenario.test_revocation_and_roster_override(&mut network)
     })?;
@@ -133,19 +133,19 @@ impl<'a> RenewalScenario<'a> {
         runtime: &tokio::runtime::Runtime,
     ) -> Result<ClientObservations> {
         let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "renewal", Box::new(|| 0));
-        wait_for_more_objects(&clients)?;
+        wait_for_more_acknowledged_publishes(&clients)?;
 
         for (keys, end_message) in CHANGES {
             let began = Instant::now();
             self.rotate_keys(network, keys, end_message)?;
-            wait_for_more_objects(&clients)?;
+            wait_for_more_acknowledged_publishes(&clients)?;
             let seconds = began.elapsed().as_secs_f64();
             story.print_text(&format!("{keys}: {seconds:.0} s from the request to the end of the change."));
         }
 
         self.drop_old_tls_key(network, 2)?;
-        wait_for_more_objects(&clients)?;
-        check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
+        wait_for_more_acknowledged_publishes(&clients)?;
+        check_publishing_was_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
     }
 
     fn rotate_keys(&mut self, network: &mut Network<'_>, keys: &str, end_message: &str) -> Result<()> {
@@ -203,19 +203,19 @@ impl<'a> RenewalScenario<'a> {
     ) -> Result<()> {
         let known: Vec<usize> = network.hubs().map(|hub| count_in_log(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
         clock.set_offset_days(AWAY_FROM)?;
-        wait_for_more_objects(clients)?;
+        wait_for_more_acknowledged_publishes(clients)?;
 
         self.desk.take().context("the issuing service is not running")?.stop()?;
         for day in 1..=AWAY_DAYS {
             clock.set_offset_days(AWAY_FROM + day)?;
-            wait_for_more_objects(clients)?;
+            wait_for_more_acknowledged_publishes(clients)?;
             network.wait_until_connected()?;
         }
 
         check_no_new_certificates(network, &known)?;
         self.start_issuing_service()?;
         (0..HUBS).try_for_each(|n| wait_for_log_count(network, n, NEW_CERTIFICATE, known[n] + 1))?;
-        wait_for_more_objects(clients)
+        wait_for_more_acknowledged_publishes(clients)
     }
 
     /// Takes the issuing CA away while clients publish, and checks that they do not notice.
@@ -228,7 +228,7 @@ impl<'a> RenewalScenario<'a> {
     ) -> Result<ClientObservations> {
         let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "away", Box::new(|| 0));
         self.simulate_ca_outage_and_recovery(network, clock, &clients)?;
-        check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
+        check_publishing_was_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
     }
 }
 
@@ -257,7 +257,7 @@ fn count_in_log(hub: &Hub<'_>, message: &str) -> Result<usize> {
     Ok(std::fs::read_to_string(hub.site.log_file())?.matches(message).count())
 }
 
-fn wait_for_more_objects(clients: &Clients) -> Result<()> {
+fn wait_for_more_acknowledged_publishes(clients: &Clients) -> Result<()> {
     let before = Cell::new(None);
     clients.wait_until("further objects", CHANGE_DEADLINE, |heard| {
         let before = before.get().unwrap_or_else(|| {
@@ -268,7 +268,10 @@ fn wait_for_more_objects(clients: &Clients) -> Result<()> {
     })
 }
 
-fn check_uninterrupted(story: &StepReporter, observations: ClientObservations) -> Result<ClientObservations> {
+fn check_publishing_was_uninterrupted(
+    story: &StepReporter,
+    observations: ClientObservations,
+) -> Result<ClientObservations> {
     story.print_text(&format!(
         "Meanwhile {} objects were acknowledged and {} refused.",
         observations.promises.len(),
@@ -283,7 +286,7 @@ fn check_uninterrupted(story: &StepReporter, observations: ClientObservations) -
 }
 
 /// Checks that every hub has every acknowledged leaf.
-pub(super) fn check_nothing_lost(
+pub(super) fn check_hubs_hold_acknowledged_data(
     story: &StepReporter,
     network: &mut Network<'_>,
     observations: &ClientObservations,

@@ -42,8 +42,8 @@ pub(crate) fn run_misp_ring_scenario(directory: &Path) -> Result<()> {
     let servers = story.run_step("Start the MISP servers", || start_misp_servers(directory, &topology, &countries))?;
     let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
-    run_unlinked_steps(&story, &network, &servers)?;
-    run_linked_steps(&story, &mut network, &servers, &countries, directory)?;
+    test_sync_through_hubs_only(&story, &network, &servers)?;
+    test_directly_linked_misp_servers(&story, &mut network, &servers, &countries, directory)?;
     story.run_step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
         clients::test_push_and_pull(directory, &network.hub(0), &network.hub(1))
     })?;
@@ -60,7 +60,7 @@ fn start_misp_servers(directory: &Path, topology: &Topology, countries: &[String
 }
 
 /// Runs the steps in which the hubs are the only way from one server to another.
-fn run_unlinked_steps(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+fn test_sync_through_hubs_only(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     story.run_step("One event crosses from MISP to MISP through the hubs alone", || {
         let (uuid, event) = build_event("AT", "first");
         servers.all[0].publish(event)?;
@@ -75,7 +75,7 @@ fn run_unlinked_steps(story: &StepReporter, network: &Network<'_>, servers: &Moc
 /// Tests that events do not loop when countries also link their MISP servers directly. Each hub synchronises with
 /// its own mock MISP server, and this links those servers in a ring. An event can then travel both through the hubs
 /// and round the ring, and must still arrive everywhere exactly once.
-fn run_linked_steps(
+fn test_directly_linked_misp_servers(
     story: &StepReporter,
     network: &mut Network<'_>,
     servers: &MockMispServers,
@@ -163,7 +163,7 @@ fn wait_for_deletion(servers: &MockMispServers, uuid: &str, attribute: &Value) -
 /// Links the servers, publishes at each, and waits until every server and hub has every event.
 fn test_ring_delivery(countries: &[String], network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     servers.link_in_a_ring()?;
-    publish_everywhere(countries, servers)?;
+    publish_at_every_misp_server(countries, servers)?;
     wait_for_all_events(countries, servers)?;
 
     // The neighbours' links are faster than the hubs.
@@ -248,7 +248,7 @@ fn build_secret_event(country: &str) -> (String, Value) {
     (uuid, event)
 }
 
-fn publish_everywhere(countries: &[String], servers: &MockMispServers) -> Result<()> {
+fn publish_at_every_misp_server(countries: &[String], servers: &MockMispServers) -> Result<()> {
     for (country, misp) in countries.iter().zip(&servers.all) {
         misp.publish(build_secret_event(country).1)?;
         (0..EVENTS).try_for_each(|n| misp.publish(build_event(country, &n.to_string()).1))?;

@@ -64,7 +64,9 @@ pub(crate) fn run_token_fault_scenario(directory: &Path, rounds: usize) -> Resul
     let title = format!("Austria publishes, and its token fails {} times", rounds * FAULTS.len());
     let observations = story.run_step(&title, || publish_through_faults(&story, &mut network, &token, rounds))?;
 
-    story.run_step("Nothing is lost", || renewal::check_nothing_lost(&story, &mut network, &observations))?;
+    story.run_step("Nothing is lost", || {
+        renewal::check_hubs_hold_acknowledged_data(&story, &mut network, &observations)
+    })?;
     story.run_step("Nothing wrong has left the hub", || {
         check_no_protocol_violation_logged(&network)?;
         renewal::export_and_audit_all_hubs(&story, &programs, directory, &founded, &mut network)
@@ -94,11 +96,11 @@ fn publish_through_faults(
     clients.wait_until("the first objects", PATIENCE, |observations| observations.promises.len() >= OBJECTS_BESIDE)?;
 
     let rows = inject_all_faults(network, token, rounds)?;
-    wait_for_later_objects(&clients)?;
+    wait_for_more_acknowledged_objects(&clients)?;
     let observations = clients.stop_and_collect_observations(runtime.handle())?;
 
     story.print_table(&rows);
-    check_uninterrupted(story, &observations)?;
+    check_all_publishes_acknowledged(story, &observations)?;
     Ok(observations)
 }
 
@@ -121,7 +123,7 @@ fn inject_all_faults(network: &mut Network<'_>, token: &FailingToken, rounds: us
 }
 
 /// Prints what the clients saw, and checks that every call was acknowledged.
-fn check_uninterrupted(story: &StepReporter, observations: &ClientObservations) -> Result<()> {
+fn check_all_publishes_acknowledged(story: &StepReporter, observations: &ClientObservations) -> Result<()> {
     story.print_text(&format!(
         "Meanwhile {} objects were acknowledged, {} refused, and {} calls stayed without an answer.",
         observations.promises.len(),
@@ -134,7 +136,7 @@ fn check_uninterrupted(story: &StepReporter, observations: &ClientObservations) 
 }
 
 /// Waits until the hub has acknowledged [`OBJECTS_BESIDE`] more objects than now.
-fn wait_for_later_objects(clients: &Clients) -> Result<()> {
+fn wait_for_more_acknowledged_objects(clients: &Clients) -> Result<()> {
     let count = std::cell::Cell::new(0);
     clients.wait_until("their count", PATIENCE, |observations| {
         count.set(observations.promises.len());
@@ -147,7 +149,7 @@ fn wait_for_later_objects(clients: &Clients) -> Result<()> {
 }
 
 /// Compiles the module that injects the failures in `directory`, and returns the library's path.
-fn compile_shim(directory: &Path) -> Result<PathBuf> {
+fn compile_token_fault_injector(directory: &Path) -> Result<PathBuf> {
     let source = directory.join("failing_token.c");
     let library = directory.join("failing_token.so");
     std::fs::write(&source, SHIM)?;
@@ -170,7 +172,7 @@ impl FailingToken {
         let directory = site.directory.join("failing-token");
         std::fs::create_dir(&directory)?;
 
-        let library = compile_shim(&directory)?;
+        let library = compile_token_fault_injector(&directory)?;
         symlink(module, directory.join("module.so"))?;
 
         let config = std::fs::read_to_string(site.config_file())?;

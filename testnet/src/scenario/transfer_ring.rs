@@ -45,7 +45,7 @@ fn run_publish_and_withdrawal_steps(
     directory: &Path,
 ) -> Result<()> {
     let uuids = story.run_step("Each publishes an event", || {
-        let uuids = publish_on_each_side(sides, directory)?;
+        let uuids = publish_event_in_each_consortium(sides, directory)?;
         check_no_loop(story, sides, &uuids, None)?;
         Ok(uuids)
     })?;
@@ -59,7 +59,7 @@ fn run_publish_and_withdrawal_steps(
 }
 
 /// Publishes one event in each consortium, waits until all have all of them, and returns their UUIDs.
-fn publish_on_each_side(sides: &mut [Consortium<'_>], directory: &Path) -> Result<Vec<String>> {
+fn publish_event_in_each_consortium(sides: &mut [Consortium<'_>], directory: &Path) -> Result<Vec<String>> {
     let mut uuids = Vec::new();
     for side in sides.iter() {
         let (uuid, file) = fixture::write_small(directory, side.name)?;

@@ -125,7 +125,9 @@ fn run_rolling_upgrade<'a>(
         fetch_and_verify_attachment(network, &attachment, recording, directory)
     })?;
     story.run_step("The officers raise the wire version", || raise_wire_version(story, network, office, consortium))?;
-    story.run_step("Nothing acknowledged is lost", || check_nothing_lost(story, network, &loads))
+    story.run_step("Nothing acknowledged is lost", || {
+        check_acknowledged_publishes_survived_upgrade(story, network, &loads)
+    })
 }
 
 /// Runs the current programs on the data of the frozen `releases`, and beside hubs with the `old` programs.
@@ -378,7 +380,11 @@ fn raise_wire_version(
     Ok(())
 }
 
-fn check_nothing_lost(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
+fn check_acknowledged_publishes_survived_upgrade(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    loads: &[UpgradePublishes],
+) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
         crash::check_acknowledged_data_present(network, n, &load.promises)?;
         check_red_reaches_only_recipient(network, n, &load.red)?;

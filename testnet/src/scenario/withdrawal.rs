@@ -17,7 +17,9 @@ use crate::preload::ShiftedClock;
 use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use crate::withdrawal::{destroy_copy_once_withdrawn, print_receipts, wait_for_receipts, withdraw};
+use crate::withdrawal::{
+    destroy_copy_once_withdrawn, print_withdrawal_receipts, wait_for_withdrawal_receipts, withdraw,
+};
 use crate::{audit, disk, fixture, founding};
 
 const OWNER: usize = 0;
@@ -142,13 +144,18 @@ impl WithdrawalScenario<'_> {
         self.network.stop_hub(AWAY)?;
         withdraw(owner, &self.uuid, "personal-data", "names a customer")?;
         withdraw(owner, &self.held_uuid, "source-protection", "names a source")?;
-        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "unreachable"), (RESTORED, "scheduled")])?;
+        wait_for_withdrawal_receipts(
+            &mut self.network,
+            OWNER,
+            &self.uuid,
+            &[(AWAY, "unreachable"), (RESTORED, "scheduled")],
+        )?;
 
         for n in [OWNER, RESTORED] {
             self.check_canary_is_gone(n)?;
             destroy_copy_once_withdrawn(&mut self.network, n, &self.uuid)?;
         }
-        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(RESTORED, "destroyed")])
+        wait_for_withdrawal_receipts(&mut self.network, OWNER, &self.uuid, &[(RESTORED, "destroyed")])
     }
 
     fn test_returning_hub_complies(&mut self) -> Result<()> {
@@ -161,9 +168,19 @@ impl WithdrawalScenario<'_> {
         self.network
             .hub(AWAY)
             .run_cli(&["withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
-        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])?;
-        wait_for_receipts(&mut self.network, OWNER, &self.held_uuid, &[(AWAY, "held"), (RESTORED, "scheduled")])?;
-        print_receipts(self.network.hub(OWNER), &self.held_uuid)
+        wait_for_withdrawal_receipts(
+            &mut self.network,
+            OWNER,
+            &self.uuid,
+            &[(AWAY, "destroyed"), (RESTORED, "destroyed")],
+        )?;
+        wait_for_withdrawal_receipts(
+            &mut self.network,
+            OWNER,
+            &self.held_uuid,
+            &[(AWAY, "held"), (RESTORED, "scheduled")],
+        )?;
+        print_withdrawal_receipts(self.network.hub(OWNER), &self.held_uuid)
     }
 
     /// Restores hub `n` from before the withdrawal, and checks that it does not serve the event and destroys it
@@ -200,7 +217,12 @@ impl WithdrawalScenario<'_> {
         } else {
             destroy_copy_once_withdrawn(&mut self.network, n, &self.uuid)?;
         }
-        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])
+        wait_for_withdrawal_receipts(
+            &mut self.network,
+            OWNER,
+            &self.uuid,
+            &[(AWAY, "destroyed"), (RESTORED, "destroyed")],
+        )
     }
 
     /// Checks that the audit is clean, shows the destruction at each hub, and still lists who was given the event.

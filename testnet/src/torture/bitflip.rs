@@ -183,13 +183,13 @@ impl BitflipTest<'_> {
         number: usize,
     ) -> Result<Round> {
         // Even before the repair, the hub must not serve wrong data.
-        let unrepaired = self.check_unrepaired_start(promises)?;
+        let unrepaired = self.check_startup_with_corrupt_database(promises)?;
         let fsck = self.subject.hub().repair_database()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
 
         // The repaired hub fetches what it has lost from its peers.
         let began = Instant::now();
-        let restored = self.restart_and_catch_up(promises)? == BackupOnlyLoss::Something;
+        let restored = self.restart_sync_and_detect_loss(promises)? == BackupOnlyLoss::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
 
         // What no peer has can come back only from the backup.
@@ -227,13 +227,13 @@ impl BitflipTest<'_> {
         self.stop_when_replicated()?;
         std::fs::remove_dir_all(self.subject.site().data_directory().join("db"))?;
         self.subject.hub().restore_backup(&self.backups)?;
-        let loss = self.restart_and_catch_up(promises)?;
+        let loss = self.restart_sync_and_detect_loss(promises)?;
         ensure!(loss == BackupOnlyLoss::Nothing, "something is missing after the restore");
         Ok(())
     }
 
     /// Starts the hub and waits until its peers have given back what they have.
-    fn restart_and_catch_up(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
+    fn restart_sync_and_detect_loss(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
         self.network.start_stopped_hub(VICTIM)?;
         self.network.wait_until_connected()?;
         self.network.wait_until_synchronised()?;
@@ -257,7 +257,7 @@ impl BitflipTest<'_> {
     }
 
     /// Starts the hub without a repair. It must serve no wrong data, or exit with a hint.
-    fn check_unrepaired_start(&mut self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
+    fn check_startup_with_corrupt_database(&mut self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
         let log = self.subject.site().log_file();
         let log_before = usize::try_from(log.metadata()?.len())?;
         if !self.network.try_start_hub(VICTIM)? {
@@ -267,13 +267,13 @@ impl BitflipTest<'_> {
             return Ok(PreRepairBehaviour::default());
         }
 
-        let behaviour = self.count_unrepaired_answers(promises)?;
+        let behaviour = self.tally_responses_from_corrupt_hub(promises)?;
         self.network.stop_hub(VICTIM)?;
         Ok(behaviour)
     }
 
     /// Fetches every object from the damaged hub. Errors are acceptable before the repair; wrong content is not.
-    fn count_unrepaired_answers(&self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
+    fn tally_responses_from_corrupt_hub(&self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
         let mut behaviour = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
         self.subject.with_connection(async |client| {
             for promise in promises {

@@ -142,7 +142,7 @@ fn run_round(
     // A failure that anybody noticed must be explained in the hub's log.
     let refusal = observations.refusal.as_ref().map(ToString::to_string);
     if outcome != DiskFailureOutcome::Unnoticed {
-        check_cause_is_logged(subject, log_before, refusal.as_deref())?;
+        check_io_error_is_logged(subject, log_before, refusal.as_deref())?;
     }
 
     // Start again without the shim, and look for everything that the clients were promised.
@@ -164,7 +164,7 @@ fn launch_with_faults(subject: &mut HubUnderTest, shim: &Path, home: &Path, faul
 }
 
 /// Checks that the hub's log file names the I/O error after byte `offset`.
-fn check_cause_is_logged(subject: &HubUnderTest, offset: u64, refusal: Option<&str>) -> Result<()> {
+fn check_io_error_is_logged(subject: &HubUnderTest, offset: u64, refusal: Option<&str>) -> Result<()> {
     let log = std::fs::read(subject.site().log_file())?;
     let new_lines = String::from_utf8_lossy(log.get(usize::try_from(offset)?..).unwrap_or_default());
     ensure!(new_lines.contains(CAUSE), "the log file does not say what is wrong; the hub said {refusal:?}");
@@ -190,12 +190,12 @@ fn publish_and_classify_failure_outcome(
         return Ok((DiskFailureOutcome::Unnoticed, observations));
     }
 
-    let outcome = wait_for_outcome(subject, &name, &mut observations, faults)?;
+    let outcome = wait_for_disk_failure_outcome(subject, &name, &mut observations, faults)?;
     Ok((outcome, observations))
 }
 
 /// Waits until the hub recovers or exits. It may go on refusing only if the disk stays broken.
-fn wait_for_outcome(
+fn wait_for_disk_failure_outcome(
     subject: &mut HubUnderTest,
     name: &str,
     observations: &mut ClientObservations,

@@ -160,7 +160,7 @@ fn create_initial_disk(subject: &HubUnderTest, files: &Files) -> Result<Vec<u8>>
     subject.copy_initial_data(subject.site(), &files.home)?;
     mounted.unmount()?;
     let before = std::fs::read(&files.before)?;
-    write_sparse(&files.disk, &before.chunks(BLOCK).collect())?;
+    write_sparse_disk_image(&files.disk, &before.chunks(BLOCK).collect())?;
     Ok(before)
 }
 
@@ -205,12 +205,12 @@ fn run_round(
     };
     let disk = recording.writes.replay_until(cut, &recording.before, fate, &mut random)?;
     let image = files.directory.join("cut.img");
-    write_sparse(&image, &disk)?;
-    let round = check_start_after_cut(subject, files, &image, &recording.observations, cut);
+    write_sparse_disk_image(&image, &disk)?;
+    let round = check_restart_after_power_cut(subject, files, &image, &recording.observations, cut);
     round.with_context(|| format!("power cut after write {cut}, unflushed writes {fate:?}"))
 }
 
-fn check_start_after_cut(
+fn check_restart_after_power_cut(
     subject: &mut HubUnderTest,
     files: &Files,
     image: &Path,
@@ -230,7 +230,7 @@ fn check_start_after_cut(
 }
 
 /// Writes a disk and leaves out what is zero.
-fn write_sparse(path: &Path, disk: &Blocks<'_>) -> Result<()> {
+fn write_sparse_disk_image(path: &Path, disk: &Blocks<'_>) -> Result<()> {
     let file = File::create(path).with_context(|| format!("cannot write `{}`", path.display()))?;
     file.set_len((disk.len() * BLOCK) as u64)?;
     for (number, block) in disk.iter().enumerate().filter(|(_, block)| **block != ZEROES) {

@@ -240,7 +240,7 @@ fn create_consortium(
 
     let mut topology = Topology::create(root, HUBS, OFFICERS)?;
     let founded = founding::found_consortium(story, programs, &topology, None)?;
-    set_initial_data_aside(&topology, newborn)?;
+    prepare_initial_data_templates(&topology, newborn)?;
 
     topology.consortium = Some(founded.consortium);
     topology.save()?;
@@ -248,7 +248,7 @@ fn create_consortium(
 }
 
 /// Prepares each hub to start without its peers, and moves its data into the new directory `newborn`.
-fn set_initial_data_aside(topology: &Topology, newborn: &Path) -> Result<()> {
+fn prepare_initial_data_templates(topology: &Topology, newborn: &Path) -> Result<()> {
     std::fs::create_dir(newborn)?;
     for site in &topology.hubs {
         disable_startup_waits(site)?;

@@ -80,7 +80,11 @@ impl Console {
 
     /// Returns the router with all console routes.
     pub fn build_router(&self) -> Router {
-        cresset_ui::build_guarded_router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
+        cresset_ui::build_session_protected_router(
+            &self.site,
+            self.build_page_routes(),
+            signin::routes(self.sign_in.clone()),
+        )
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.
@@ -149,7 +153,9 @@ impl Console {
     async fn delete_invalid_sessions_periodically(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            if let Err(error) = cresset_tasks::block_in_place(|| self.site.sessions.delete_invalid()) {
+            if let Err(error) =
+                cresset_tasks::block_in_place(|| self.site.sessions.delete_expired_or_disabled_secrets())
+            {
                 tracing::debug!(%error, "cannot delete expired sessions; they remain invalid");
             }
         }

@@ -115,7 +115,7 @@ impl InboxTask {
     /// Builds the task of answering another hub's request for information.
     fn from_request(context: &GatewayContext, reader: &Reader<'_>, request: MessageEntry) -> Result<Self, PageError> {
         // A request that follows private matching can disclose the matched value.
-        let local_matches = present::find_local_matches(context, reader, &request)?;
+        let local_matches = present::find_objects_with_disclosed_value(context, reader, &request)?;
         let mut task = Self::from(request);
         if let Some(local_matches) = local_matches {
             let objects = cresset_ui::text::format_count_with_noun(local_matches.objects.len(), "object");

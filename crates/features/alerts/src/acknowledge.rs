@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::author::AlertAuthor;
 use crate::compose::new_time_ordered_id;
-use crate::error::{AlertError, no_alert_error};
+use crate::error::{AlertError, alert_not_found_error};
 use crate::index::AlertRow;
 use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;
@@ -21,7 +21,7 @@ impl AlertService {
     pub async fn acknowledge(self: &Arc<Self>, author: &AlertAuthor, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
         author.check_alert_role()?;
         let author = author.clone();
-        Ok(self.run_blocking_with_service(move |alerts| alerts.acknowledge_once(&author, &id)).await?)
+        Ok(self.run_blocking_with_service(move |alerts| alerts.acknowledge_alert_idempotently(&author, &id)).await?)
     }
 
     /// Sends this hub's receipt for an alert. Returns `false` if none was due.
@@ -31,16 +31,20 @@ impl AlertService {
         drop(index);
         let Some(row) = due else { return Ok(false) };
 
-        let release = self.plan_reply(&row, MessageKind::Receipt)?;
+        let release = self.plan_reply_with_amber_fallback(&row, MessageKind::Receipt)?;
         self.check_has_recipients(&release)?;
         self.publish_release(&AlertAuthor::service(), release).map(|_| true)
     }
 
-    fn acknowledge_once(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
+    fn acknowledge_alert_idempotently(
+        &self,
+        author: &AlertAuthor,
+        id: &ObjectUuid,
+    ) -> Result<AlertEntry, ServiceError> {
         let _writing = self.writing.lock();
         let reader = self.reader(author);
-        let row = self.find_current_alert_row(id)?.ok_or_else(no_alert_error)?;
-        let entry = self.build_entry(&reader, &row)?.ok_or_else(no_alert_error)?;
+        let row = self.find_current_alert_row(id)?.ok_or_else(alert_not_found_error)?;
+        let entry = self.build_entry(&reader, &row)?.ok_or_else(alert_not_found_error)?;
 
         if entry.own {
             let error = ServiceError::usage_error("cannot acknowledge an alert that this hub sent");
@@ -50,19 +54,19 @@ impl AlertService {
             return Ok(entry);
         }
 
-        let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
+        let release = self.plan_reply_with_amber_fallback(&row, MessageKind::Acknowledgement)?;
         // An alert imported from another consortium has no return path, so its acknowledgement is only recorded locally.
         if !self.is_published_here(&row.handle) {
             self.check_has_recipients(&release)?;
         }
 
         self.publish_release(author, release)?;
-        self.find_entry(&reader, id)?.ok_or_else(no_alert_error)
+        self.find_entry(&reader, id)?.ok_or_else(alert_not_found_error)
     }
 
     /// Plans a reply under the alert's TLP label, because the reply reveals that the alert exists. If that label needs a second
     /// person's approval, TLP:AMBER is used instead: a reply has no other content and cannot wait for approval.
-    fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
+    fn plan_reply_with_amber_fallback(&self, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
         let release = self.plan_reply_with_label(row.tlp, row, kind)?;
         let needs_approval = release.planned.plan.audit.needs_second_person();
         if needs_approval && row.tlp > Tlp::Amber {

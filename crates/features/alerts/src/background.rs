@@ -30,8 +30,9 @@ impl AlertService {
 
         loop {
             // A change is a new state (generation) of the alert index, or a deadline that has passed.
-            let change =
-                self.run_blocking_with_service(move |alerts| alerts.detect_change(announced_generation, next_deadline));
+            let change = self.run_blocking_with_service(move |alerts| {
+                alerts.detect_index_change_or_deadline(announced_generation, next_deadline)
+            });
             match change.await {
                 Ok(Some((generation, deadline))) => {
                     // Remember what was announced, so that it is announced only once.
@@ -54,7 +55,7 @@ impl AlertService {
     }
 
     /// Returns the index's generation and next deadline, if the index has changed or an alert may have become overdue.
-    fn detect_change(
+    fn detect_index_change_or_deadline(
         &self,
         announced_generation: Option<u64>,
         next_deadline: Option<u64>,

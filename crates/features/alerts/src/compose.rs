@@ -52,7 +52,9 @@ impl AlertFormParser {
             aware_at: Some(self.parse_awareness_time(&form.aware_at)),
 
             // Without a stated deadline, the severity decides how soon recipients must acknowledge.
-            acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
+            acknowledge_by: self
+                .parse_deadline(&form.acknowledge_by)
+                .unwrap_or(default_acknowledgement_deadline(severity, self.now)),
             related: parse_comma_lists(&form.related, str::to_lowercase),
 
             // Set only in an early warning, which forwards another alert.
@@ -73,7 +75,8 @@ impl AlertFormParser {
         let severity = self.parse_severity(&form.severity).unwrap_or(previous.severity);
 
         // Raising the severity sets a new deadline, so recipients must acknowledge again.
-        let deadline = if severity > previous.severity { default_deadline(severity, self.now) } else { None };
+        let deadline =
+            if severity > previous.severity { default_acknowledgement_deadline(severity, self.now) } else { None };
 
         let alert = Alert {
             version: previous.version.saturating_add(1),
@@ -84,8 +87,8 @@ impl AlertFormParser {
 
             // The note describes this update, so it is never carried over.
             note: form.note.trim().to_owned(),
-            sectors: keep_old_if_empty(parse_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
-            countries: keep_old_if_empty(
+            sectors: replace_list_unless_empty(parse_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
+            countries: replace_list_unless_empty(
                 parse_comma_lists(&form.countries, normalise_country_code),
                 previous.countries,
             ),
@@ -189,7 +192,7 @@ impl AlertFormParser {
 }
 
 /// Returns the `new` list, unless the form has left it empty.
-fn keep_old_if_empty(new: Vec<String>, old: Vec<String>) -> Vec<String> {
+fn replace_list_unless_empty(new: Vec<String>, old: Vec<String>) -> Vec<String> {
     if new.is_empty() { old } else { new }
 }
 
@@ -198,7 +201,7 @@ pub(crate) fn new_time_ordered_id() -> ObjectUuid {
     ObjectUuid(uuid::Uuid::now_v7().into_bytes())
 }
 
-pub(crate) fn default_deadline(severity: Severity, now: u64) -> Option<u64> {
+pub(crate) fn default_acknowledgement_deadline(severity: Severity, now: u64) -> Option<u64> {
     match severity {
         Severity::Critical => Some(now + 15 * 60),
         Severity::High => Some(now + 3_600),

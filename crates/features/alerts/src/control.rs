@@ -21,7 +21,7 @@ use serde_json::json;
 
 use crate::author::AlertAuthor;
 use crate::cases::{CaseDetail, CaseFilter, CaseList, NoteForm, NoteList, PublishDraft};
-use crate::error::{AlertError, no_case_error, no_object_error};
+use crate::error::{AlertError, case_not_found_error, object_not_found_error};
 use crate::forms::{ClearForm, FORM_BYTES_MAX, parse_json_form};
 use crate::service::AlertService;
 use crate::views::{
@@ -142,13 +142,15 @@ async fn handle_list_cases(State(alerts): Service, Params(filter): Params<CaseFi
 }
 
 async fn handle_show_case(State(alerts): Service, Path(id): Path<String>) -> Reply<CaseDetail> {
-    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(no_case_error()))?;
-    read_as_operator(alerts, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error)).await
+    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(case_not_found_error()))?;
+    read_as_operator(alerts, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(case_not_found_error))
+        .await
 }
 
 async fn handle_list_notes(State(alerts): Service, Path(id): Path<String>) -> Reply<NoteList> {
-    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(no_object_error()))?;
-    read_as_operator(alerts, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
+    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(object_not_found_error()))?;
+    read_as_operator(alerts, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(object_not_found_error))
+        .await
 }
 
 async fn handle_create_case(

@@ -14,8 +14,8 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::author::AlertAuthor;
-use crate::compose::{default_deadline, new_time_ordered_id, trim_non_empty};
-use crate::error::{AlertError, no_alert_error, not_sent_error};
+use crate::compose::{default_acknowledgement_deadline, new_time_ordered_id, trim_non_empty};
+use crate::error::{AlertError, alert_not_found_error, not_sent_error};
 use crate::forms::EarlyWarningForm;
 use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;
@@ -34,7 +34,7 @@ impl AlertService {
     }
 
     /// Fails with the reason if nothing may be delivered to a channel now, for example during an emergency stop.
-    pub fn check_may_release(&self) -> Result<(), String> {
+    pub fn check_channel_delivery_allowed(&self) -> Result<(), String> {
         self.publisher.check_ready()
     }
 
@@ -49,7 +49,8 @@ impl AlertService {
             author.check_may_send()?;
         }
         let author = author.clone();
-        self.run_blocking_with_service(move |alerts| Ok(alerts.draft_early_warning(&author, &alert, &form)?.0)).await
+        self.run_blocking_with_service(move |alerts| Ok(alerts.draft_and_plan_early_warning(&author, &alert, &form)?.0))
+            .await
     }
 
     /// Sends the early warning for an alert.
@@ -64,11 +65,11 @@ impl AlertService {
         let author = author.clone();
         self.run_blocking_with_service(move |alerts| {
             let _writing = alerts.writing.lock();
-            let (draft, release) = alerts.draft_early_warning(&author, &alert, &form)?;
+            let (draft, release) = alerts.draft_and_plan_early_warning(&author, &alert, &form)?;
             if let Some(obstacle) = draft.obstacle {
                 return Err(not_sent_error(obstacle).into());
             }
-            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_and_record_owner(&author, release)? })
+            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.record_owner_and_publish(&author, release)? })
         })
         .await
     }
@@ -78,21 +79,22 @@ impl AlertService {
     ///
     /// An early warning forwards an alert about a large-scale incident to the EU's crisis networks. It reaches them
     /// as member hubs, or through mail and webhook channels. Nothing is sent here.
-    fn draft_early_warning(
+    fn draft_and_plan_early_warning(
         &self,
         author: &AlertAuthor,
         id: &ObjectUuid,
         form: &EarlyWarningForm,
     ) -> Result<(EarlyWarningDraft, AlertRelease), AlertError> {
         // Load the alert. Its TLP label and handling rules are the `floor`: the warning may not be less restricted.
-        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert_error)?;
-        let source = Alert::from_view(opened.view()).ok_or_else(no_alert_error)?;
-        let floor = opened.view().units().first().ok_or_else(no_alert_error)?.marking.clone();
+        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(alert_not_found_error)?;
+        let source = Alert::from_view(opened.view()).ok_or_else(alert_not_found_error)?;
+        let floor = opened.view().units().first().ok_or_else(alert_not_found_error)?.marking.clone();
         let now = self.now();
-        let members = self.list_early_warning_members();
+        let members = self.list_early_warning_recipient_hubs();
 
         // Only members can acknowledge, so a warning that goes to channels alone has no deadline.
-        let acknowledge_by = if members.is_empty() { None } else { default_deadline(source.severity, now) };
+        let acknowledge_by =
+            if members.is_empty() { None } else { default_acknowledgement_deadline(source.severity, now) };
         let mut warning = Alert { acknowledge_by, ..compose_warning(&source, form, opened.handle().stored.0) };
         warning.faults().into_result()?;
 
@@ -235,7 +237,7 @@ impl AlertService {
         Ok(())
     }
 
-    fn list_early_warning_members(&self) -> Vec<HubId> {
+    fn list_early_warning_recipient_hubs(&self) -> Vec<HubId> {
         let snapshot = self.hub.membership();
         let others = snapshot.active_hubs().into_iter().filter(|hub| hub.id != self.hub.id());
         let members = others.filter(|hub| EARLY_WARNING_ROLES.iter().any(|role| hub.roles.contains(*role)));

@@ -41,14 +41,14 @@ pub(crate) fn not_sent_error(reason: impl std::fmt::Display) -> ServiceError {
     ServiceError::usage_error(format!("nothing was sent: {reason}"))
 }
 
-pub(crate) fn no_case_error() -> ServiceError {
+pub(crate) fn case_not_found_error() -> ServiceError {
     ServiceError::not_found_with_message("there is no such case").with_hint("`cresset case list` shows the cases")
 }
 
-pub(crate) fn no_object_error() -> ServiceError {
+pub(crate) fn object_not_found_error() -> ServiceError {
     ServiceError::not_found_with_message("there is no such object").with_hint("`cresset list` shows the objects")
 }
 
-pub(crate) fn no_alert_error() -> ServiceError {
+pub(crate) fn alert_not_found_error() -> ServiceError {
     ServiceError::not_found_with_message("there is no such alert").with_hint("`cresset alert list` shows the alerts")
 }

@@ -105,11 +105,11 @@ impl AlertIndex {
     }
 
     pub(crate) fn iter_messages_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<MessageRow>> + use<'_> {
-        self.iter_referrers(*id).filter_map(|id| self.messages.get(id))
+        self.iter_ids_referring_to(*id).filter_map(|id| self.messages.get(id))
     }
 
     pub(crate) fn iter_early_warnings_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<AlertRow>> {
-        self.iter_referrers(*id).filter_map(|id| self.alerts.get(id))
+        self.iter_ids_referring_to(*id).filter_map(|id| self.alerts.get(id))
     }
 
     /// Collects the messages about `id`, their replies, and the message `id` itself, without receipts and
@@ -148,7 +148,7 @@ impl AlertIndex {
         open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()
     }
 
-    fn iter_referrers(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {
+    fn iter_ids_referring_to(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {
         self.references.range((id, ObjectUuid([0; 16]))..=(id, ObjectUuid([u8::MAX; 16]))).map(|(_, child)| child)
     }
 }

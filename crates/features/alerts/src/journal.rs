@@ -9,7 +9,7 @@ use cresset_protocol::log::alert::{AlertShare, AlertStep};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::suite::Suite;
 
-use crate::error::no_alert_error;
+use crate::error::alert_not_found_error;
 use crate::index::{AlertIndex, AlertRow};
 use crate::service::AlertService;
 use crate::views::EarlyWarningDelivery;
@@ -25,7 +25,7 @@ const TOPIC: &str = "alert step";
 impl AlertService {
     /// Logs that a channel has accepted an early warning from this hub. Idempotent and blocking.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
-        let row = self.find_current_alert_row(warning)?.filter(|row| row.own).ok_or_else(no_alert_error)?;
+        let row = self.find_current_alert_row(warning)?.filter(|row| row.own).ok_or_else(alert_not_found_error)?;
         let name = format!("{warning}/{channel}");
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());

@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::author::AlertAuthor;
 use crate::error::AlertError;
 use crate::release::build_exclusive_addressing;
-use crate::service::{AlertService, is_from_transfer};
+use crate::service::{AlertService, is_imported_from_other_consortium};
 
 const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is in another consortium: messages do not cross a bridge \
                                   or go back over an air gap; tell the author by another channel";
@@ -45,7 +45,7 @@ impl MessageSubject {
     }
 
     /// Warns of those who miss the message, and of a label `tlp` that its author may not expect.
-    pub(crate) fn into_warnings(self, requested_label: Option<Tlp>, tlp: Tlp) -> Vec<String> {
+    pub(crate) fn collect_delivery_and_label_warnings(self, requested_label: Option<Tlp>, tlp: Tlp) -> Vec<String> {
         let mut warnings = self.unreached;
         if requested_label.is_none() && self.tlp > self.marking.tlp {
             warnings.push(format!("the message inherits {tlp} from a part of the object; name a unit to avoid that"));
@@ -119,7 +119,7 @@ impl AlertService {
         holders: &BTreeMap<HubId, Tlp>,
         snapshot: &MembershipSnapshot,
     ) -> Vec<String> {
-        if is_from_transfer(object) {
+        if is_imported_from_other_consortium(object) {
             return vec![AUTHOR_NOT_REACHED.to_owned()];
         }
         let corrects_own_object = kind == MessageKind::FalsePositive && self.is_published_here(object.handle());

@@ -80,7 +80,7 @@ impl AlertService {
 
         // Tell the author if the inherited limits changed the label or leave somebody out.
         if let Some(subject) = subject {
-            result.warnings.extend(subject.into_warnings(label, message.tlp));
+            result.warnings.extend(subject.collect_delivery_and_label_warnings(label, message.tlp));
         }
 
         // A false-positive report also takes the value out of this hub's own block lists, or warns that it could
@@ -89,7 +89,7 @@ impl AlertService {
             && let Some(object) = about
         {
             let target = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
-            result.warnings.extend(self.remove_from_detection(author, &target));
+            result.warnings.extend(self.exclude_false_positive_from_detection(author, &target));
         }
         Ok(result)
     }
@@ -103,8 +103,9 @@ impl AlertService {
         release: AlertRelease,
     ) -> Result<AlertSendResult, AlertError> {
         // Plan the copy before sending, so that nothing is sent if the copy is refused.
-        let copy = if form.all_holders { self.prepare_answer_copy(author, message, &release)? } else { None };
-        let mut result = self.release_and_record_owner(author, release)?;
+        let copy =
+            if form.all_holders { self.prepare_answer_for_other_holders(author, message, &release)? } else { None };
+        let mut result = self.record_owner_and_publish(author, release)?;
 
         if let Some(copy) = copy {
             match self.send_answer_copy(author, message, copy) {
@@ -118,7 +119,11 @@ impl AlertService {
     }
 
     /// Removes a reported value from detection at this hub. Returns a warning if it stays.
-    fn remove_from_detection(&self, author: &AlertAuthor, target: &FalsePositiveTarget) -> Option<String> {
+    fn exclude_false_positive_from_detection(
+        &self,
+        author: &AlertAuthor,
+        target: &FalsePositiveTarget,
+    ) -> Option<String> {
         match self.record_false_positive_sighting(author, target) {
             Ok(warning) => warning.map(str::to_owned),
             Err(error) => Some(format!("the value stays in block lists and streams: {error}")),
@@ -188,7 +193,7 @@ impl AlertService {
     /// (`release`). For example, one hub asks about an event, and the answer is useful to all who have that event.
     /// The copy refers to the object, because those hubs may not know of the request. Returns `None` if there is no
     /// such hub. Nothing is sent here.
-    fn prepare_answer_copy(
+    fn prepare_answer_for_other_holders(
         &self,
         author: &AlertAuthor,
         answer: &Message,
@@ -271,7 +276,7 @@ impl AlertService {
         let uuid = ObjectUuid::parse_hyphenated(&answer.id).map_err(ServiceError::internal)?;
         let inputs = DerivationInputs::from_iter([DerivationInput { uuid, version: None }]);
         let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.parameters };
-        Ok(self.release_and_record_owner(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
+        Ok(self.record_owner_and_publish(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
     }
 }
 

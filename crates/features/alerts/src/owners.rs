@@ -12,7 +12,7 @@ use crate::views::AlertSendResult;
 
 impl AlertService {
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
-    pub(crate) fn release_and_record_owner(
+    pub(crate) fn record_owner_and_publish(
         &self,
         author: &AlertAuthor,
         release: AlertRelease,

@@ -103,7 +103,8 @@ impl AlertService {
         self.publisher.release_now(planned, &parameters)?;
 
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
-        let recorded = self.reader(author).record_access(AccessAction::Published, &id).map_err(ServiceError::from);
+        let recorded =
+            self.reader(author).write_access_log_entry(AccessAction::Published, &id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_pending_alert_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
@@ -113,7 +114,7 @@ impl AlertService {
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
     pub(crate) fn describe_withheld_parts(&self, release: &AlertRelease) -> Vec<String> {
         let mut sentences = Vec::new();
-        for ((part, reason), mut countries) in self.group_countries_by_cause(release) {
+        for ((part, reason), mut countries) in self.group_countries_by_withholding_reason(release) {
             countries.sort();
             sentences.push(format!("{part} is withheld from {}: {reason}", countries.join(", ")));
         }
@@ -121,7 +122,7 @@ impl AlertService {
     }
 
     /// Maps each withheld part and its reason to the countries of the intended recipients that miss it.
-    fn group_countries_by_cause(&self, release: &AlertRelease) -> BTreeMap<(String, String), Vec<String>> {
+    fn group_countries_by_withholding_reason(&self, release: &AlertRelease) -> BTreeMap<(String, String), Vec<String>> {
         let plan = &release.planned.plan;
         let addressing = &release.parameters.addressing;
         let snapshot = self.hub.membership();
@@ -157,7 +158,7 @@ impl AlertRelease {
                 Some(field) if gets_something => format!("`{}`", field.type_name),
                 _ => "everything".to_owned(),
             };
-            parts.push((part, describe_hold_reason(unit)));
+            parts.push((part, describe_withholding_reason(unit)));
         }
         parts
     }
@@ -167,7 +168,7 @@ impl AlertRelease {
     }
 }
 
-fn describe_hold_reason(unit: &HeldUnit) -> String {
+fn describe_withholding_reason(unit: &HeldUnit) -> String {
     match unit.rules.first() {
         // The rule's own text promises a review, but alerts have no review queue.
         Some(rule) if rule.id == "unknown-role-review" => {

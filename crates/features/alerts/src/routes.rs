@@ -28,7 +28,7 @@ use utoipa_axum::routes;
 use crate::author::AlertAuthor;
 use crate::cases::CaseFilter;
 use crate::control;
-use crate::error::{AlertError, no_alert_error, no_case_error, no_object_error};
+use crate::error::{AlertError, alert_not_found_error, case_not_found_error, object_not_found_error};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, parse_json_form};
 use crate::service::{AlertService, FORMATS};
 use crate::views::AlertFilter;
@@ -110,7 +110,7 @@ async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply
 async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
     serve_read_as_json(alerts, caller, move |alerts, reader| {
-        alerts.read_detail(reader, &id)?.ok_or_else(no_alert_error)
+        alerts.read_detail(reader, &id)?.ok_or_else(alert_not_found_error)
     })
     .await
 }
@@ -228,8 +228,10 @@ async fn list_cases(State(alerts): Service, caller: Caller, query: Result<Query<
 )]
 async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
-    serve_read_as_json(alerts, caller, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error))
-        .await
+    serve_read_as_json(alerts, caller, move |alerts, reader| {
+        alerts.read_case(reader, &id)?.ok_or_else(case_not_found_error)
+    })
+    .await
 }
 
 /// The notes on an object, oldest first.
@@ -239,7 +241,7 @@ async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String
 async fn list_notes(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let id = parse_uuid(&id)?;
     serve_read_as_json(alerts, caller, move |alerts, reader| {
-        alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)
+        alerts.list_notes(reader, &id)?.ok_or_else(object_not_found_error)
     })
     .await
 }

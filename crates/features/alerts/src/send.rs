@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::author::AlertAuthor;
 use crate::compose::AlertFormParser;
 use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
-use crate::error::{AlertError, no_alert_error, not_sent_error};
+use crate::error::{AlertError, alert_not_found_error, not_sent_error};
 use crate::forms::{AlertForm, UpdateForm};
 use crate::release::{AlertRelease, build_urgent_parameters};
 use crate::service::AlertService;
@@ -82,7 +82,7 @@ impl AlertService {
 
         let release = self.plan_release(&alert, None, build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
         self.check_has_recipients(&release)?;
-        Ok(self.release_and_record_owner(author, release)?)
+        Ok(self.record_owner_and_publish(author, release)?)
     }
 
     fn rebuild_earlier_send_result(
@@ -127,7 +127,7 @@ impl AlertService {
         }
 
         // Ask policy what may go to the earlier recipients that are still members, restricted at least by `floor`.
-        let addressing = self.load_remaining_recipients(id)?;
+        let addressing = self.load_recipients_still_in_roster(id)?;
         let release =
             self.plan_release(&alert, floor.as_ref(), build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
 
@@ -140,7 +140,7 @@ impl AlertService {
 
     /// Finds an alert. Fails unless this hub sent it, `author` may change it, and it is still open.
     fn find_changeable_alert(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, AlertError> {
-        let entry = self.find_entry(&self.reader(author), id)?.ok_or_else(no_alert_error)?;
+        let entry = self.find_entry(&self.reader(author), id)?.ok_or_else(alert_not_found_error)?;
         if !entry.own {
             let error = ServiceError::usage_error("only the hub that sent an alert can update or clear it");
             return Err(error.with_hint("send that hub a request with `cresset alert ask`").into());
@@ -156,7 +156,7 @@ impl AlertService {
     /// Loads the current version of an alert of this hub, and its marking.
     fn load_current_alert(&self, id: &ObjectUuid) -> Result<(Alert, Option<Marking>), AlertError> {
         let view = self.publisher.open_local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
-        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert_error)?;
+        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(alert_not_found_error)?;
         let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
         Ok((current, floor))
     }
@@ -171,7 +171,7 @@ impl AlertService {
     }
 
     /// Loads an alert's recipients, except for those that have left the roster.
-    fn load_remaining_recipients(&self, id: &ObjectUuid) -> Result<Addressing, AlertError> {
+    fn load_recipients_still_in_roster(&self, id: &ObjectUuid) -> Result<Addressing, AlertError> {
         let mut addressing = self.publisher.load_last_parameters(id)?.addressing;
         let snapshot = self.hub.membership();
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());

@@ -102,7 +102,7 @@ impl AlertService {
 
     /// Whether this hub is the object's author.
     pub(crate) fn is_authored_here(&self, opened: &AuthorisedView) -> bool {
-        self.is_published_here(opened.handle()) && !is_from_transfer(opened)
+        self.is_published_here(opened.handle()) && !is_imported_from_other_consortium(opened)
     }
 
     pub(crate) fn look_up_hub_name(&self, hub: &HubId) -> HubName {
@@ -185,7 +185,7 @@ impl AlertService {
             let row = self.build_message_row(&opened, &message);
 
             // Ignore receipts imported from another consortium, which would be attributed to the importing hub.
-            if !(row.is_receipt_or_acknowledgement() && is_from_transfer(&opened)) {
+            if !(row.is_receipt_or_acknowledgement() && is_imported_from_other_consortium(&opened)) {
                 index.add_message(row);
             }
         }
@@ -238,7 +238,7 @@ impl AlertService {
     }
 }
 
-pub(crate) fn is_from_transfer(opened: &AuthorisedView) -> bool {
+pub(crate) fn is_imported_from_other_consortium(opened: &AuthorisedView) -> bool {
     opened.view().share().origin_proof.is_some()
 }
 

@@ -83,7 +83,7 @@ async fn serve_navigator_layer(State(context): State<GatewayContext>, body: Body
     let AccountScopedRequest::<LayerRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let target = select_output_target(Some(ResultExportFormat::Json));
     let found = read_as_account(&context, account.as_deref(), target, move |context, reader| {
-        Ok(crate::layer::build_layer(context, reader, &request)?)
+        Ok(crate::layer::build_attack_navigator_layer(context, reader, &request)?)
     });
     Ok(Json(found.await?))
 }

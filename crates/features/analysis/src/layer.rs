@@ -31,7 +31,7 @@ pub struct LayerRequest {
 /// Builds the ATT&CK Navigator layer of an actor, malware or campaign. Blocks.
 ///
 /// A technique's score is the number of objects that state it.
-pub fn build_layer(
+pub fn build_attack_navigator_layer(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &LayerRequest,
@@ -45,7 +45,7 @@ pub fn build_layer(
         Some(entity) if uses_techniques => entity,
         _ => return Err(QueryError::unexpected_value("topic", &request.topic, "an actor, malware or campaign").into()),
     };
-    let domain = select_domain(entity, request)?;
+    let domain = select_attack_domain(entity, request)?;
     let techniques = entity.iter_distinct_techniques().filter(|technique| technique.domain == domain);
     let entries = Vec::from_iter(techniques.map(|technique| build_layer_entry(entity, technique)));
     Ok(build_layer_document(&subject, domain, &entries))
@@ -71,7 +71,7 @@ fn build_layer_document(subject: &SubjectProfile, domain: &str, entries: &[Value
 }
 
 /// Selects the part of ATT&CK for a layer: the requested one, or else the one in which the entity has the most techniques.
-fn select_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -> Result<&'e str, QueryError> {
+fn select_attack_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -> Result<&'e str, QueryError> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for technique in entity.iter_distinct_techniques() {
         *counts.entry(&technique.domain).or_default() += 1;
@@ -84,12 +84,12 @@ fn select_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -> Resul
     };
     match selected {
         Some((domain, _)) => Ok(domain),
-        None => Err(no_domain_error(entity, request, &Vec::from_iter(counts.into_keys()))),
+        None => Err(no_matching_attack_domain_error(entity, request, &Vec::from_iter(counts.into_keys()))),
     }
 }
 
 /// The error for a request that fits none of the entity's `domains`. It suggests what to ask for instead.
-fn no_domain_error(entity: &EntityProfile, request: &LayerRequest, domains: &[&str]) -> QueryError {
+fn no_matching_attack_domain_error(entity: &EntityProfile, request: &LayerRequest, domains: &[&str]) -> QueryError {
     if let Some(requested) = &request.domain
         && !domains.is_empty()
     {
@@ -102,7 +102,7 @@ fn no_domain_error(entity: &EntityProfile, request: &LayerRequest, domains: &[&s
 }
 
 fn build_layer_entry(entity: &EntityProfile, technique: &TechniqueUse) -> Value {
-    let (comment, colour) = match (entity.is_in_catalogue(technique), technique.objects) {
+    let (comment, colour) = match (entity.has_catalogued_technique(technique), technique.objects) {
         (true, 0) => CATALOGUED,
         (true, _) => BOTH,
         (false, _) => REPORTED,

@@ -91,7 +91,7 @@ pub fn look_up_values(
 ) -> Result<LookupTable, AnalysisError> {
     let values = request.collect_and_validate_values()?;
     let reader = reader.for_unmarked_output();
-    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| parse_value_terms(value)).unzip();
+    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| detect_type_and_search_terms(value)).unzip();
     let matches = find_reports(context, &reader, &terms)?;
 
     let guard = context.publisher.benign().get_or_rebuild_guard();
@@ -194,7 +194,7 @@ pub fn is_plain_text_value(value: &str) -> bool {
 }
 
 /// Returns the detected type of a value, and the alternative index terms that match it.
-pub fn parse_value_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
+pub fn detect_type_and_search_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
     let sought = SearchValue::read(value);
     match ObjectUuid::parse_hyphenated(value) {
         Ok(uuid) => ("UUID", vec![SearchTerm::Element(uuid), SearchTerm::Value(sought)]),

@@ -79,12 +79,12 @@ pub fn find_related(
     let id = id.map_err(|_| QueryError::unexpected_value("uuid", uuid, "the UUID of an object"))?;
     let reader = reader.with_all_formats();
     let Some(opened) = reader.get(&id)? else { return Ok(None) };
-    Ok(Some(find_related_to_view(context, &reader, &opened)?))
+    Ok(Some(find_objects_related_to_view(context, &reader, &opened)?))
 }
 
 /// Finds the objects that share values or names with an opened object. That object may be TLP:RED; the related ones
 /// never are.
-pub fn find_related_to_view(
+pub fn find_objects_related_to_view(
     context: &GatewayContext,
     reader: &Reader<'_>,
     opened: &AuthorisedView,
@@ -97,14 +97,14 @@ pub fn find_related_to_view(
     let resolve =
         |names: &ObjectNames| subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).to_search_terms();
     let compare = |names: &ObjectNames, other: &ObjectNames, shared: &[&Topic]| {
-        subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare_shared_names(other, shared)
+        subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).classify_subject_match(other, shared)
     };
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
         reader.find_related_with_names(opened, &context.publisher.benign().get_or_rebuild_guard(), resolve, compare)?;
 
     let related = build_related_objects(context, reader, &hits, subjects.get())?;
     let coverage = RelatedCoverage { terms: features, looked_up, common, cut: is_cut, indexing: is_indexing };
-    let object = row.with_origin(reader, opened.handle(), opened.grant())?;
+    let object = row.load_import_origin(reader, opened.handle(), opened.grant())?;
     Ok(RelatedObjects { object, related, total, coverage })
 }
 
@@ -118,8 +118,10 @@ fn build_related_objects(
     let reader_without_red = reader.with_all_formats().without_red_or_authorship();
     let mut related = Vec::new();
     for hit in hits {
-        let Some(row) = ObjectRow::from_listed(context, &reader_without_red, &hit.object)? else { continue };
-        let object = row.with_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
+        let Some(row) = ObjectRow::load_for_visible_object(context, &reader_without_red, &hit.object)? else {
+            continue;
+        };
+        let object = row.load_import_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
         related.push(RelatedObject::from_hit(object, hit, subjects));
     }
     Ok(related)
@@ -128,7 +130,7 @@ fn build_related_objects(
 /// Describes a feature that occurs in `objects` objects. A plain tag does not say what kind of thing it names.
 fn build_feature_mention(feature: &ObjectFeature, objects: usize, subjects: Option<&ReportSubjects<'_>>) -> Mention {
     let kind = match (feature, subjects) {
-        (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_only_tagged(topic) => TAG_KIND,
+        (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_name_only_plain_tag(topic) => TAG_KIND,
         _ => feature.kind(),
     };
     Mention::new(kind, feature, objects)

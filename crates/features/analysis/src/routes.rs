@@ -20,7 +20,7 @@ use utoipa_axum::routes;
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
 use crate::export::{ResultExportFormat, allow_red_unless_exported, select_output_target};
-use crate::layer::{LayerRequest, build_layer};
+use crate::layer::{LayerRequest, build_attack_navigator_layer};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
 use crate::related::{RelatedObjects, find_related};
@@ -172,7 +172,7 @@ async fn export_navigator_layer(State(context): Context, caller: Caller, body: B
             caller,
             select_output_target(Some(ResultExportFormat::Json)),
             request,
-            build_layer,
+            build_attack_navigator_layer,
         )
         .await?,
     ))

@@ -89,14 +89,14 @@ pub fn find_visible_origin_country(
 }
 
 impl ObjectRow {
-    /// Builds the row for an opened object. Add [its origin](Self::with_origin) before showing it.
+    /// Builds the row for an opened object. Add [its origin](Self::load_import_origin) before showing it.
     pub fn from_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
         Self::new(context, opened.handle(), opened.grant(), ObjectRowHeading::from_view(context, opened))
     }
 
     /// Builds the row for an object that `reader` has listed, or returns `None` if it is unreadable. The object is opened only if
     /// part of it is withheld. Reading TLP:RED is logged.
-    pub fn from_listed(
+    pub fn load_for_visible_object(
         context: &GatewayContext,
         reader: &Reader<'_>,
         listed: &VisibleObject,
@@ -120,7 +120,7 @@ impl ObjectRow {
     }
 
     /// Adds the origin of an imported object. This is a separate step, so that rows used only for sorting need no verification.
-    pub fn with_origin(
+    pub fn load_import_origin(
         self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,

@@ -57,12 +57,16 @@ pub fn back_up_and_prune(store: &Store, directory: &Path, backups: &Path) -> Res
     }
 
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
-    prune_and_count(store, &folder, &mut stats)?;
+    prune_and_count_backup_attachments(store, &folder, &mut stats)?;
     Ok(stats)
 }
 
 /// Deletes the destroyed attachments in a backup `folder`, and adds the others to `stats`.
-fn prune_and_count(store: &Store, folder: &Path, stats: &mut AttachmentBackupStats) -> Result<(), StoreError> {
+fn prune_and_count_backup_attachments(
+    store: &Store,
+    folder: &Path,
+    stats: &mut AttachmentBackupStats,
+) -> Result<(), StoreError> {
     for id in list_own_files(folder)? {
         let path = FileStage::Own.path(folder, &id);
         if manifest_status(store, &id)? == ManifestStatus::Destroyed {

@@ -41,12 +41,13 @@ impl ChunkLayout {
     }
 
     /// Plaintext bytes in the first `count` chunks.
-    pub(crate) fn bytes_before(self, count: u32) -> u64 {
+    pub(crate) fn plaintext_bytes_before_chunk(self, count: u32) -> u64 {
         self.size.min(u64::from(count) * CHUNK_BYTES)
     }
 
     pub(crate) fn plaintext_chunk_len(self, number: u32) -> usize {
-        (self.bytes_before(number.saturating_add(1)) - self.bytes_before(number)) as usize
+        (self.plaintext_bytes_before_chunk(number.saturating_add(1)) - self.plaintext_bytes_before_chunk(number))
+            as usize
     }
 
     /// Length of a chunk with its nonce and tag.
@@ -56,7 +57,7 @@ impl ChunkLayout {
 
     /// Length of the first `count` encrypted chunks.
     pub(crate) fn sealed_bytes_before(self, count: u32) -> u64 {
-        self.bytes_before(count) + u64::from(count) * (NONCE_BYTES + TAG_BYTES) as u64
+        self.plaintext_bytes_before_chunk(count) + u64::from(count) * (NONCE_BYTES + TAG_BYTES) as u64
     }
 
     pub(crate) fn digest_table_len(self) -> usize {
@@ -68,7 +69,7 @@ pub(crate) fn hash_chunk(number: u32, sealed: &[u8]) -> [u8; DIGEST_BYTES] {
     CHUNKS.digest(&[&[OF_CHUNK], &number.to_be_bytes(), sealed])
 }
 
-pub(crate) fn compute_root(digests: &[u8]) -> [u8; 32] {
+pub(crate) fn compute_root_digest(digests: &[u8]) -> [u8; 32] {
     CHUNKS.digest(&[&[OF_ROOT], digests])
 }
 
@@ -79,7 +80,7 @@ pub(crate) fn matches_digest(digests: &[u8], number: u32, sealed: &[u8]) -> bool
 }
 
 /// Allocates a buffer for [`ChunkCipher::seal`], with leading space for the nonce and capacity for a chunk and its tag.
-pub(crate) fn allocate_buffer() -> Vec<u8> {
+pub(crate) fn allocate_chunk_encryption_buffer() -> Vec<u8> {
     let mut buffer = Vec::with_capacity(NONCE_BYTES + CHUNK_BYTES as usize + TAG_BYTES);
     buffer.extend_from_slice(&[0; NONCE_BYTES]);
     buffer
@@ -106,7 +107,7 @@ impl ChunkCipher {
         Ok(Self { key: LessSafeKey::new(key), id, layout })
     }
 
-    /// Turns a filled [`allocate_buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
+    /// Turns a filled [`allocate_chunk_encryption_buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
     pub(crate) fn seal(&self, position: ChunkPosition, buffer: &mut Vec<u8>) -> io::Result<()> {
         self.seal_with_nonce(random_bytes().map_err(io::Error::other)?, position, buffer)
     }

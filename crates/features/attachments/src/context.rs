@@ -55,7 +55,7 @@ impl AttachmentContext {
     }
 
     /// Fails in a gateway process, which passes the request on to the writer.
-    pub(crate) fn require_writer(&self) -> Result<(), ServiceError> {
+    pub(crate) fn require_writable_storage(&self) -> Result<(), ServiceError> {
         if self.storage.is_read_only() { Err(StoreError::from(PostgresError::ReadOnly).into()) } else { Ok(()) }
     }
 

@@ -14,7 +14,7 @@ use cresset_alerts::AlertAuthor;
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiError, ApiResult, Params, read_body_within_limit, read_json, run_blocking};
 use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
-use cresset_gateway::body::drain_body;
+use cresset_gateway::body::drain_unread_request_body;
 use cresset_hub::access::{AccessService, OutputTarget, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
@@ -119,7 +119,10 @@ pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessServ
         .route("/v1/attachment-uploads", post(handle_begin_upload))
         .route("/v1/attachment-uploads/dry-run", post(handle_dry_run))
         .route("/v1/attachment-uploads/approve", post(handle_approve))
-        .route("/v1/attachment-uploads/{id}/content", post(handle_append).route_layer(from_fn(drain_body)))
+        .route(
+            "/v1/attachment-uploads/{id}/content",
+            post(handle_append).route_layer(from_fn(drain_unread_request_body)),
+        )
         .route("/v1/attachment-uploads/{id}/plan", post(handle_plan))
         .route("/v1/attachment-uploads/{id}/finish", post(handle_finish_upload))
         .route("/v1/attachment-uploads/{id}/cancel", post(handle_cancel_upload))

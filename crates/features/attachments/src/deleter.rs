@@ -94,7 +94,7 @@ mod tests {
         let deleter = GradualDeleter::default();
         let layout = ChunkLayout::from_size(3 * STEP_BYTES).unwrap();
         let last = layout.chunk_count() - 1;
-        let bytes = file::length_with_chunks(layout, layout.chunk_count());
+        let bytes = file::file_length_for_chunk_count(layout, layout.chunk_count());
         let paths = ["linked", "read", "unused"].map(|name| directory.path().join(name));
         let watched = paths.each_ref().map(|path| {
             ContentFile::create(path, layout).unwrap();

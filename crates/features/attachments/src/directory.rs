@@ -106,11 +106,13 @@ impl FileEntry {
     fn load(directory: &Path, id: ObjectUuid, kind: FileStage) -> io::Result<Self> {
         let path = kind.path(directory, &id);
         let metadata = fs::metadata(&path)?;
-        let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.read_synced_count()?)));
+        let header =
+            ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.read_synced_chunk_count()?)));
         let (room, stored) = match header {
             Ok((layout, synced)) => {
-                let stored = if kind.is_complete() { layout.size() } else { layout.bytes_before(synced) };
-                (file::length_with_chunks(layout, layout.chunk_count()), stored)
+                let stored =
+                    if kind.is_complete() { layout.size() } else { layout.plaintext_bytes_before_chunk(synced) };
+                (file::file_length_for_chunk_count(layout, layout.chunk_count()), stored)
             }
             Err(_) => (metadata.len(), 0),
         };
@@ -216,7 +218,7 @@ impl AttachmentDirectory {
         is_held: LegalHoldCheck<'_>,
     ) -> Result<FileEntry, ServiceError> {
         self.with_index(|index| {
-            let reserved_bytes = file::length_with_chunks(layout, layout.chunk_count());
+            let reserved_bytes = file::file_length_for_chunk_count(layout, layout.chunk_count());
             file::create_directory(&self.path).map_err(|error| self.convert_io_error(error))?;
             self.evict_until_fits(index, reserved_bytes, is_held)?;
 

@@ -89,7 +89,8 @@ impl OpenedAttachment {
     fn handle_decryption_failure(&self, number: u32) -> ServiceError {
         let stored = self.file.read_digests().and_then(|digests| Ok((digests, self.file.read_chunk(number)?)));
         let is_as_published = stored.is_ok_and(|(digests, chunk)| {
-            chunks::compute_root(&digests) == self.manifest.root && chunks::matches_digest(&digests, number, &chunk)
+            chunks::compute_root_digest(&digests) == self.manifest.root
+                && chunks::matches_digest(&digests, number, &chunk)
         });
         if !is_as_published {
             return report_damage_and_delete_copy(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));

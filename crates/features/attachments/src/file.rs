@@ -26,7 +26,7 @@ pub(crate) struct ContentFile {
     pub(crate) layout: ChunkLayout,
 }
 
-pub(crate) fn length_with_chunks(layout: ChunkLayout, chunks: u32) -> u64 {
+pub(crate) fn file_length_for_chunk_count(layout: ChunkLayout, chunks: u32) -> u64 {
     HEADER_BYTES + layout.digest_table_len() as u64 + layout.sealed_bytes_before(chunks)
 }
 
@@ -60,7 +60,7 @@ impl ContentFile {
     pub(crate) fn create(path: &Path, layout: ChunkLayout) -> io::Result<()> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all_at(&[MAGIC, layout.size().to_be_bytes(), [0; 8]].concat(), 0)?;
-        file.set_len(length_with_chunks(layout, 0))?;
+        file.set_len(file_length_for_chunk_count(layout, 0))?;
         file.sync_all()?;
         sync_parent(path)
     }
@@ -72,8 +72,8 @@ impl ContentFile {
             return Err(io::ErrorKind::NotFound.into());
         }
 
-        let magic = read_word(&file, 0)?;
-        let size = u64::from_be_bytes(read_word(&file, SIZE_AT)?);
+        let magic = read_eight_bytes_at(&file, 0)?;
+        let size = u64::from_be_bytes(read_eight_bytes_at(&file, SIZE_AT)?);
         match ChunkLayout::from_size(size) {
             Some(layout) if magic == MAGIC => Ok(Self { file, layout }),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged")),
@@ -81,8 +81,8 @@ impl ContentFile {
     }
 
     /// Returns the number of chunks known to be synced. The file may contain more.
-    pub(crate) fn read_synced_count(&self) -> io::Result<u32> {
-        Ok(u64::from_be_bytes(read_word(&self.file, SYNCED_AT)?).min(self.layout.chunk_count().into()) as u32)
+    pub(crate) fn read_synced_chunk_count(&self) -> io::Result<u32> {
+        Ok(u64::from_be_bytes(read_eight_bytes_at(&self.file, SYNCED_AT)?).min(self.layout.chunk_count().into()) as u32)
     }
 
     /// Syncs the file, then records in its header that `chunks` chunks are durable.
@@ -94,8 +94,8 @@ impl ContentFile {
     /// Drops synced chunks from the page cache, where they would displace the database. Reused pages are also cheaper.
     pub(crate) fn evict_from_page_cache(&self, chunks: Range<u32>) {
         // Start two chunks early, because the kernel keeps any page (up to 2 MiB) that the range only partly covers.
-        let start = length_with_chunks(self.layout, chunks.start.saturating_sub(2));
-        let end = length_with_chunks(self.layout, chunks.end);
+        let start = file_length_for_chunk_count(self.layout, chunks.start.saturating_sub(2));
+        let end = file_length_for_chunk_count(self.layout, chunks.end);
         if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
             let _ = fadvise(&self.file, start, Some(bytes), Advice::DontNeed);
         }
@@ -103,29 +103,29 @@ impl ContentFile {
 
     /// Durably truncates the file to `chunks` chunks.
     pub(crate) fn truncate(&self, chunks: u32) -> io::Result<()> {
-        if self.read_synced_count()? > chunks {
+        if self.read_synced_chunk_count()? > chunks {
             self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)?;
             self.file.sync_data()?;
         }
-        self.file.set_len(length_with_chunks(self.layout, chunks))?;
+        self.file.set_len(file_length_for_chunk_count(self.layout, chunks))?;
         self.sync_and_record_count(chunks)
     }
 
     /// Recovers after an interruption. Keeps the synced chunks and any following ones that `keep` accepts, truncates the rest, and
     /// returns the number kept.
     pub(crate) fn recover(&self, mut keep: impl FnMut(u32, Vec<u8>) -> io::Result<bool>) -> io::Result<u32> {
-        let mut chunks = self.read_synced_count()?;
+        let mut chunks = self.read_synced_chunk_count()?;
         let bytes = self.file.metadata()?.len();
-        if bytes == length_with_chunks(self.layout, chunks) {
+        if bytes == file_length_for_chunk_count(self.layout, chunks) {
             return Ok(chunks);
         }
-        if bytes < length_with_chunks(self.layout, chunks) {
+        if bytes < file_length_for_chunk_count(self.layout, chunks) {
             // The file was truncated externally, so verify all chunks again.
             chunks = 0;
         }
 
         while chunks < self.layout.chunk_count()
-            && bytes >= length_with_chunks(self.layout, chunks + 1)
+            && bytes >= file_length_for_chunk_count(self.layout, chunks + 1)
             && keep(chunks, self.read_chunk(chunks)?)?
         {
             chunks += 1;
@@ -136,14 +136,14 @@ impl ContentFile {
     }
 
     pub(crate) fn read_chunk(&self, number: u32) -> io::Result<Vec<u8>> {
-        self.read_bytes_at(length_with_chunks(self.layout, number), self.layout.sealed_chunk_len(number))
+        self.read_bytes_at(file_length_for_chunk_count(self.layout, number), self.layout.sealed_chunk_len(number))
     }
 
     /// Reads an encrypted chunk with direct I/O if possible, which saves a copy and leaves the page cache to the database.
     pub(crate) fn read_chunk_uncached(self, number: u32) -> io::Result<Bytes> {
-        let at = length_with_chunks(self.layout, number);
+        let at = file_length_for_chunk_count(self.layout, number);
         let bytes = self.layout.sealed_chunk_len(number);
-        if let Some(chunk) = self.read_direct(at, bytes) {
+        if let Some(chunk) = self.read_with_direct_io(at, bytes) {
             return Ok(chunk);
         }
         fcntl_setfl(&self.file, OFlags::empty())?;
@@ -151,7 +151,7 @@ impl ContentFile {
     }
 
     pub(crate) fn write_chunk(&self, number: u32, sealed: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(sealed, length_with_chunks(self.layout, number))
+        self.file.write_all_at(sealed, file_length_for_chunk_count(self.layout, number))
     }
 
     pub(crate) fn read_digests(&self) -> io::Result<Vec<u8>> {
@@ -169,7 +169,7 @@ impl ContentFile {
         Ok(read)
     }
 
-    fn read_direct(&self, at: u64, bytes: usize) -> Option<Bytes> {
+    fn read_with_direct_io(&self, at: u64, bytes: usize) -> Option<Bytes> {
         fcntl_setfl(&self.file, OFlags::DIRECT).ok()?;
 
         // Read the whole blocks that cover the range, into a part of the buffer that starts at a block boundary.
@@ -182,7 +182,7 @@ impl ContentFile {
     }
 }
 
-fn read_word(file: &File, at: u64) -> io::Result<[u8; 8]> {
+fn read_eight_bytes_at(file: &File, at: u64) -> io::Result<[u8; 8]> {
     let mut word = [0; 8];
     file.read_exact_at(&mut word, at)?;
     Ok(word)

@@ -68,11 +68,11 @@ impl AttachmentMaintenance {
 
     /// Runs one round of maintenance. A failing step does not stop the others.
     pub(crate) fn run_maintenance_round(&self, sweeps: bool) -> Result<(), ServiceError> {
-        let fetches = self.fetches.resume_or_expire();
+        let fetches = self.fetches.resume_or_expire_fetches();
         let uploads = self.uploads.delete_expired_and_orphaned();
         let relieved = self.context.directory.evict_if_disk_low(&|id| self.context.is_under_legal_hold(id));
         let swept = if sweeps {
-            self.reconcile_files().and(self.find_damage_and_update_metric(false).map(drop))
+            self.reconcile_files_with_manifests().and(self.find_damage_and_update_metric(false).map(drop))
         } else {
             Ok(())
         };
@@ -123,7 +123,7 @@ impl AttachmentMaintenance {
 
     fn matches_manifest(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {
         let digests = file.read_digests()?;
-        if file.layout.size() != manifest.size || chunks::compute_root(&digests) != manifest.root {
+        if file.layout.size() != manifest.size || chunks::compute_root_digest(&digests) != manifest.root {
             return Ok(false);
         }
         // Stop at shutdown: the result is then unused, and further reading would keep the database open.
@@ -164,11 +164,11 @@ impl AttachmentMaintenance {
     }
 
     /// Checks every file against its manifest's status, because a restore can bring back any file, and deletes orphans.
-    fn reconcile_files(&self) -> Result<(), ServiceError> {
+    fn reconcile_files_with_manifests(&self) -> Result<(), ServiceError> {
         let AttachmentContext { directory, publisher, .. } = &*self.context;
 
         // A publication that waits to be sent has no manifest in the catalogue yet.
-        let holds = publisher.list_held()?.into_iter().flat_map(|(_, held)| held.objects);
+        let holds = publisher.list_held_publishes()?.into_iter().flat_map(|(_, held)| held.objects);
         let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
 
         let mut orphans = BTreeSet::new();
@@ -186,11 +186,11 @@ impl AttachmentMaintenance {
                 }
             }
         }
-        self.forget_former_orphans(&orphans)
+        self.delete_stale_orphan_records(&orphans)
     }
 
     /// Forgets the files that are no longer among `orphans`: they are gone, or have a manifest again.
-    fn forget_former_orphans(&self, orphans: &BTreeSet<String>) -> Result<(), ServiceError> {
+    fn delete_stale_orphan_records(&self, orphans: &BTreeSet<String>) -> Result<(), ServiceError> {
         let orphaned_since = self.context.storage.key_value_store(Dataset::AttachmentOrphans);
         let former = orphaned_since.list_names("")?.into_iter().filter(|name| !orphans.contains(name));
         let removals: Vec<_> = former.map(|name| (name, None)).collect();

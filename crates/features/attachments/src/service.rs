@@ -67,7 +67,7 @@ impl AttachmentService {
 
     /// The attachments that a reader sees, newest first.
     pub fn list(&self, reader: &Reader<'_>, selection: AttachmentSelection) -> Result<Vec<Attachment>, ServiceError> {
-        self.context.require_writer()?;
+        self.context.require_writable_storage()?;
         let reader = reader.clone().restrict_to_format(ATTACHMENT_MEDIA_TYPE);
         let terms = Vec::from_iter(selection.about.map(|about| vec![SearchTerm::Element(about)]));
         let query = Query { terms, ..Query::default() };
@@ -180,7 +180,7 @@ impl AttachmentService {
         reader: &Reader<'_>,
         id: &ObjectUuid,
     ) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
-        self.context.require_writer()?;
+        self.context.require_writable_storage()?;
         let not_found = || ServiceError::not_found_with_message("this hub has no such attachment");
         let handle =
             reader.clone().restrict_to_format(ATTACHMENT_MEDIA_TYPE).current_handle(id)?.ok_or_else(not_found)?;

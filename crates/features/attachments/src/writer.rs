@@ -103,7 +103,7 @@ impl ChunkWriter {
         self.has_gap |= outcome.is_err();
         if !self.has_gap {
             self.written += 1;
-            self.item.set_stored_bytes(self.file.layout.bytes_before(self.written));
+            self.item.set_stored_bytes(self.file.layout.plaintext_bytes_before_chunk(self.written));
         }
         outcome
     }

@@ -133,11 +133,16 @@ impl ConcernService {
 
     fn find_matching_accounts(&self, subjects: &ObjectAssetIndex) -> Result<Vec<Arc<Account>>, StoreError> {
         let (accounts, matcher) = self.load_accounts_and_matcher();
-        let mut found = matcher.find_by_products(subjects, &*self.load_exploited_products()?);
+        let mut found = matcher.find_accounts_by_products(subjects, &*self.load_exploited_products()?);
         let has_host = |account: &Arc<Account>| {
             account.assets.as_deref().is_some_and(|assets| !subjects.match_hosts(assets).is_empty())
         };
-        found.extend(matcher.find_by_hosts(subjects).into_iter().filter(|id| accounts.get(id).is_some_and(has_host)));
+        found.extend(
+            matcher
+                .find_candidate_accounts_by_hosts(subjects)
+                .into_iter()
+                .filter(|id| accounts.get(id).is_some_and(has_host)),
+        );
         Ok(found.iter().filter_map(|id| accounts.get(id)).cloned().collect())
     }
 }

@@ -22,7 +22,7 @@ use crate::product::RegisteredProduct;
 pub(crate) type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
 
 /// Finds the objects stored within a period that may name one of an organisation's assets.
-pub(crate) fn find_for_assets(
+pub(crate) fn find_candidate_objects_for_assets(
     reader: &Reader<'_>,
     assets: &Assets,
     exploited: &ExploitedProducts,

@@ -61,8 +61,10 @@ pub fn run_concerns_command(client: &ControlClient, arguments: &ConcernsArgument
         let query = QueryStringBuilder::default()
             .with_parameter("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
         let path = format!("/v1/objects/{}/constituents", percent_encode(object));
-        return output
-            .print_success(&client.get_with_query::<ConcernedAccountsResponse>(&path, query)?, format_audience);
+        return output.print_success(
+            &client.get_with_query::<ConcernedAccountsResponse>(&path, query)?,
+            format_concerned_accounts,
+        );
     }
 
     let query = QueryStringBuilder::default()
@@ -70,7 +72,8 @@ pub fn run_concerns_command(client: &ControlClient, arguments: &ConcernsArgument
         .with_parameter("since", arguments.since.map(|since| since.0))
         .with_parameter("cursor", arguments.cursor.as_ref())
         .with_parameter("limit", arguments.limit);
-    output.print_success(&client.get_with_query::<ConcernsResponse>("/v1/concerns", query)?, format_concerns)
+    output
+        .print_success(&client.get_with_query::<ConcernsResponse>("/v1/concerns", query)?, format_account_asset_matches)
 }
 
 /// Prints the result of a command that has registered the `products` that an organisation uses, followed by the
@@ -125,7 +128,7 @@ fn format_previews(found: &[ProductPreview]) -> String {
         .concat()
 }
 
-fn format_audience(response: &ConcernedAccountsResponse) -> String {
+fn format_concerned_accounts(response: &ConcernedAccountsResponse) -> String {
     let mut text = format!(
         "{}\nIt concerns {}",
         format_object_heading(&response.object),
@@ -162,7 +165,7 @@ fn format_account_heading(account: &ConcernedAccount) -> String {
 }
 
 /// Formats, for the terminal, the reports and exploited vulnerabilities that match one account's assets.
-fn format_concerns(response: &ConcernsResponse) -> String {
+fn format_account_asset_matches(response: &ConcernsResponse) -> String {
     let name = format!("{} ({})", escape_untrusted(&response.organisation), response.account);
     if response.assets == 0 {
         return format!("{name} has no assets. `cresset account assets {}` registers them.\n", response.account);

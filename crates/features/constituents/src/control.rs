@@ -91,7 +91,7 @@ async fn handle_preview_products(
         if products.len() > PREVIEWED_MAX {
             return Err(ServiceError::usage_error(format!("give at most {PREVIEWED_MAX} products at a time")));
         }
-        Ok(PreviewResponse { matches: concerns.preview_products(&concerns.operator_reader(), &products)? })
+        Ok(PreviewResponse { matches: concerns.preview_product_matches(&concerns.operator_reader(), &products)? })
     });
     Ok(Json(response.await?))
 }

@@ -36,7 +36,7 @@ pub fn render_concerns_csv(found: &ConcernList, is_for_operator: bool) -> String
 }
 
 /// Renders the accounts that an object concerns.
-pub fn render_audience_csv(audience: &ConcernedAccounts) -> String {
+pub fn render_concerned_accounts_csv(audience: &ConcernedAccounts) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");
     for account in audience.iter_accounts(0..audience.count()) {

@@ -146,7 +146,7 @@ impl ConcernService {
 
     fn list_exploited_since(&self, account: &Account, since: u64) -> Result<Vec<ExploitedConcern>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
-        Ok(self.load_exploited_products()?.list_concerns(assets, |entry| entry.arrival >= since))
+        Ok(self.load_exploited_products()?.list_exploited_entries_for_assets(assets, |entry| entry.arrival >= since))
     }
 
     fn find_candidates(
@@ -160,7 +160,7 @@ impl ConcernService {
         if since > until {
             return Ok(Candidates::new());
         }
-        candidates::find_for_assets(reader, assets, &*self.load_exploited_products()?, since..=until)
+        candidates::find_candidate_objects_for_assets(reader, assets, &*self.load_exploited_products()?, since..=until)
     }
 
     /// Lists a page of the objects that concern an account, in the order of the change feed, after the selection's

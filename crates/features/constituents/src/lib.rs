@@ -32,7 +32,7 @@ mod tests;
 mod views;
 
 pub use audience::{ConcernedAccount, ConcernedAccounts};
-pub use csv::{render_audience_csv, render_concerns_csv};
+pub use csv::{render_concerned_accounts_csv, render_concerns_csv};
 pub use exploited::ExploitedConcern;
 pub use feed::{ConcernList, ConcernSelection, ITEMS_MAX};
 pub use item::{ConcernItem, ObjectHead, ReasonVisibility};

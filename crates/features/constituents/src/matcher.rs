@@ -85,32 +85,30 @@ impl AssetMatcher {
     }
 
     /// Returns every account that the object concerns, plus possibly a few false positives.
-    pub(crate) fn find_candidates(
+    pub(crate) fn find_possibly_affected_accounts(
         &self,
         subjects: &ObjectAssetIndex,
         exploited: &ExploitedProducts,
     ) -> BTreeSet<AccountId> {
-        let mut found = self.find_by_hosts(subjects);
-        found.append(
-            &mut self.find_by_product_predicate(subjects, exploited, |advisory, _, product| {
-                advisory.mentions_product(product)
-            }),
-        );
+        let mut found = self.find_candidate_accounts_by_hosts(subjects);
+        found.append(&mut self.find_accounts_by_product_predicate(subjects, exploited, |advisory, _, product| {
+            advisory.mentions_product(product)
+        }));
         found
     }
 
     /// Returns exactly the accounts with a product that the object concerns. Each distinct product is compared once.
-    pub(crate) fn find_by_products(
+    pub(crate) fn find_accounts_by_products(
         &self,
         subjects: &ObjectAssetIndex,
         exploited: &ExploitedProducts,
     ) -> BTreeSet<AccountId> {
-        self.find_by_product_predicate(subjects, exploited, |advisory, text, product| {
+        self.find_accounts_by_product_predicate(subjects, exploited, |advisory, text, product| {
             !advisory.match_product(text, product).is_empty()
         })
     }
 
-    fn find_by_product_predicate(
+    fn find_accounts_by_product_predicate(
         &self,
         subjects: &ObjectAssetIndex,
         exploited: &ExploitedProducts,
@@ -124,13 +122,13 @@ impl AssetMatcher {
         let reported = subjects.vulnerabilities.keys().filter_map(|cve| exploited.find_by_cve(cve));
         let mut seen = HashSet::new();
         for listed in reported.filter(|listed| seen.insert(listed.label.as_str())) {
-            found.extend(self.find_by_exploited_product(listed, exploited));
+            found.extend(self.find_accounts_by_exploited_product(listed, exploited));
         }
         found
     }
 
     /// The accounts that registered a product in the lists of exploited vulnerabilities.
-    pub(crate) fn find_by_exploited_product(
+    pub(crate) fn find_accounts_by_exploited_product(
         &self,
         listed: &ExploitedProduct,
         all: &ExploitedProducts,
@@ -151,7 +149,7 @@ impl AssetMatcher {
     }
 
     /// Returns every account with one of the object's hosts, plus possibly a few false positives.
-    pub(crate) fn find_by_hosts(&self, subjects: &ObjectAssetIndex) -> BTreeSet<AccountId> {
+    pub(crate) fn find_candidate_accounts_by_hosts(&self, subjects: &ObjectAssetIndex) -> BTreeSet<AccountId> {
         // Use a set, so that an asset is processed once even if it contains many of the object's hosts.
         let mut found = HashSet::new();
         let mut look_up =

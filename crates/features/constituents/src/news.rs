@@ -38,7 +38,8 @@ impl ConcernService {
             news.position = listed.entries.iter().map(|entry| entry.arrival).fold(news.position, u64::max);
             let cves = Vec::from_iter(listed.entries.iter().filter(is_new).map(|entry| entry.cve.clone()));
             if !cves.is_empty() {
-                for account in self.load_accounts_and_matcher().1.find_by_exploited_product(listed, &products) {
+                for account in self.load_accounts_and_matcher().1.find_accounts_by_exploited_product(listed, &products)
+                {
                     news.accounts.entry(account).or_default().extend(cves.iter().cloned());
                 }
             }
@@ -53,7 +54,7 @@ impl ConcernService {
         cves: &[String],
     ) -> Result<Vec<ExploitedConcern>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
-        Ok(self.load_exploited_products()?.list_concerns(assets, |entry| cves.contains(&entry.cve)))
+        Ok(self.load_exploited_products()?.list_exploited_entries_for_assets(assets, |entry| cves.contains(&entry.cve)))
     }
 
     /// Returns the enabled accounts for which this version has news: a match with their assets that they may read, and that the
@@ -130,7 +131,7 @@ fn has_new_match_for(
         Some(previous) => previous.find_matches_visible_to_account(account)?,
         None => Vec::new(),
     };
-    Ok(has_new_fact(&reasons, &previous_reasons))
+    Ok(has_new_match_details(&reasons, &previous_reasons))
 }
 
 /// One detail of an asset match. Only details new in a version notify, so merely removing a vulnerability notifies nobody.
@@ -141,12 +142,13 @@ enum ReasonFact<'r> {
     Fix(&'r str, &'r AdvisoryFix),
 }
 
-fn has_new_fact(reasons: &Reasons, previous: &Reasons) -> bool {
-    let known: HashSet<ReasonFact<'_>> = previous.iter().flat_map(|reason| iter_facts(reason)).collect();
-    reasons.iter().flat_map(|reason| iter_facts(reason)).any(|fact| !known.contains(&fact))
+fn has_new_match_details(reasons: &Reasons, previous: &Reasons) -> bool {
+    let known: HashSet<ReasonFact<'_>> =
+        previous.iter().flat_map(|reason| iter_values_vulnerabilities_and_fixes(reason)).collect();
+    reasons.iter().flat_map(|reason| iter_values_vulnerabilities_and_fixes(reason)).any(|fact| !known.contains(&fact))
 }
 
-fn iter_facts(reason: &AssetMatchReason) -> impl Iterator<Item = ReasonFact<'_>> {
+fn iter_values_vulnerabilities_and_fixes(reason: &AssetMatchReason) -> impl Iterator<Item = ReasonFact<'_>> {
     let value = reason.vulnerabilities.is_empty().then_some(ReasonFact::Value(reason.status, &reason.value));
     let named =
         reason.vulnerabilities.iter().map(|one| ReasonFact::Vulnerability(reason.status, &reason.asset, &one.id));

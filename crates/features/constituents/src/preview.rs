@@ -126,7 +126,7 @@ impl Display for ProductPreview {
 
 impl ConcernService {
     /// Says what each of the first [`PREVIEWED_MAX`] products matches among the advisories that `reader` may see.
-    pub fn preview_products(
+    pub fn preview_product_matches(
         &self,
         reader: &Reader<'_>,
         products: &[String],

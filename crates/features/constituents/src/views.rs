@@ -78,7 +78,7 @@ impl<'a> ObjectViewCache<'a> {
         let Some(subjects) = self.load_asset_index(reader.principal(), reader.output())? else {
             return Ok(BTreeSet::new());
         };
-        Ok(matcher.find_candidates(&subjects, self.exploited))
+        Ok(matcher.find_possibly_affected_accounts(&subjects, self.exploited))
     }
 
     /// Matches `assets` against the view that policy shows to `principal`.

@@ -204,7 +204,7 @@ async fn serve_block_list(
     // Pad the response time, so that it reveals nothing about objects that the caller may not see.
     search_with_padded_latency(async move {
         // Requests with the same rights wait in line, so that only the first has to build the list.
-        let queue_guard = lists.wait_in_queue(caller.principal(), output).await;
+        let queue_guard = lists.acquire_view_request_lock(caller.principal(), output).await;
         read_as_caller(&access, caller, output, move |reader| {
             let list = lists.build_list(reader, &filter)?.truncate(limit);
 

@@ -42,10 +42,10 @@ pub struct FeedsGateway {
 impl FeedsGateway {
     /// Creates the feature for a running hub.
     pub fn new(context: &GatewayContext) -> Self {
-        Self::with_pass_step(context, PASS_STEP)
+        Self::new_with_scan_batch_size(context, PASS_STEP)
     }
 
-    fn with_pass_step(context: &GatewayContext, pass_step: usize) -> Self {
+    fn new_with_scan_batch_size(context: &GatewayContext, pass_step: usize) -> Self {
         let block_lists = Arc::new(BlockLists::new(context, pass_step));
         Self { context: context.clone(), block_lists, connectors: Vec::new() }
     }

@@ -142,7 +142,7 @@ fn render_rule_set(
     handles.sort_by_key(|handle| handle.stored);
 
     // The first pass only measures the files: together they may be far too large to keep in memory.
-    let sizes = measure_files(reader, &handles, kind, ceiling)?;
+    let sizes = collect_rule_file_sizes(reader, &handles, kind, ceiling)?;
 
     // If not all fit, each publishing hub gets an equal share of the space.
     let included = select_fitting_files(sizes, SET_BYTES_MAX);
@@ -222,7 +222,7 @@ impl RuleSetWriter<'_> {
 }
 
 /// Returns the origin, digest and size of each file that has rules up to the label `ceiling`.
-fn measure_files(
+fn collect_rule_file_sizes(
     reader: &Reader<'_>,
     handles: &[ObjectHandle],
     kind: FileKind,

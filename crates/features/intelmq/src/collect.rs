@@ -122,7 +122,7 @@ fn read_page(
     };
 
     // Indicators that have become valid since they were deferred go first.
-    let deferred_before = list_deferred(stored.as_ref());
+    let deferred_before = list_deferred_indicators(stored.as_ref());
     let due = pager.read_due_events(&deferred_before, limit)?;
 
     // New events fill the rest of the page. A cursor in the request overrides the stored one.
@@ -133,7 +133,7 @@ fn read_page(
     page.has_more |= due.has_more;
 
     // Record where this page began and ended, so that the next request can repeat it or go on.
-    let deferred_after = merge_deferred(due.deferred, &mut page.deferred);
+    let deferred_after = merge_and_cap_deferred_indicators(due.deferred, &mut page.deferred);
     let progress = ConsumerProgress {
         previous: (cursor, page.events),
         next: page.next.to_string(),
@@ -150,7 +150,7 @@ fn read_page(
 }
 
 /// Returns the indicators that were still deferred after the consumer's last page.
-fn list_deferred(progress: Option<&ConsumerProgress>) -> BTreeSet<DeferredIndicator> {
+fn list_deferred_indicators(progress: Option<&ConsumerProgress>) -> BTreeSet<DeferredIndicator> {
     match progress {
         Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
         None => BTreeSet::new(),
@@ -225,7 +225,7 @@ fn read_at_cursor(pager: &IntelMqPager<'_>, cursor: &str, limit: usize) -> Resul
 }
 
 /// Moves `new` into `deferred`, and keeps the entries that become valid first.
-fn merge_deferred(
+fn merge_and_cap_deferred_indicators(
     mut deferred: BTreeSet<DeferredIndicator>,
     new: &mut BTreeSet<DeferredIndicator>,
 ) -> BTreeSet<DeferredIndicator> {

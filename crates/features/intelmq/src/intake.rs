@@ -120,7 +120,7 @@ pub(crate) async fn accept_posted_events(
     let Query(SubmitEventsParams { route_victims }) =
         options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     if route_victims {
-        check_may_route_victims(&caller)?;
+        check_may_forward_victim_events(&caller)?;
     }
 
     let body = read_body(body, BODY_BYTES_MAX).await?;
@@ -139,7 +139,7 @@ pub(crate) async fn accept_posted_events(
 }
 
 /// Checks that the caller may send events about victims to the hubs of their countries.
-fn check_may_route_victims(caller: &Caller) -> Result<(), HttpError> {
+fn check_may_forward_victim_events(caller: &Caller) -> Result<(), HttpError> {
     let is_own_organisation = matches!(caller.kind, ClientKind::Organisation | ClientKind::Person);
     if caller.publishes && is_own_organisation {
         return Ok(());
@@ -195,11 +195,11 @@ impl EventIntake {
         receipt: &mut SubmitEventsResponse,
     ) -> Result<Vec<(BatchGroupKey, usize, String)>, ServiceError> {
         let mut chunks = Vec::new();
-        let mut screening = self.suppressions.start_screening()?;
+        let mut screening = self.suppressions.create_screener_unless_list_empty()?;
         for (group, events) in groups {
             for run in split_into_batches(&events) {
                 let mut valid = Vec::with_capacity(run.len());
-                keep_publishable(&group, run, &mut screening, &mut valid, receipt)?;
+                filter_publishable_events_by_bisection(&group, run, &mut screening, &mut valid, receipt)?;
                 if !valid.is_empty() {
                     receipt.record_accepted(&group, valid.len());
                     chunks.push((group.clone(), valid.len(), valid.join(",")));
@@ -300,7 +300,7 @@ fn split_into_batches(mut events: &[PostedIntelMqEvent]) -> impl Iterator<Item =
 }
 
 /// Bisects `events` to reject those that would fail the whole batch. Classified and erased data must not reach the disk.
-fn keep_publishable<'p>(
+fn filter_publishable_events_by_bisection<'p>(
     group: &BatchGroupKey,
     events: &'p [PostedIntelMqEvent],
     screening: &mut Option<SuppressionScreener<'_>>,
@@ -308,7 +308,7 @@ fn keep_publishable<'p>(
     receipt: &mut SubmitEventsResponse,
 ) -> Result<(), ServiceError> {
     let texts: Vec<&str> = events.iter().map(|posted| posted.json.as_str()).collect();
-    let Some(cause) = find_refusal(group, &texts, screening)? else {
+    let Some(cause) = find_batch_rejection_reason(group, &texts, screening)? else {
         valid.extend(texts);
         return Ok(());
     };
@@ -318,15 +318,15 @@ fn keep_publishable<'p>(
         [only] => receipt.record_rejection(only.event, only.line, cause),
         _ => {
             let (first, second) = events.split_at(events.len() / 2);
-            keep_publishable(group, first, screening, valid, receipt)?;
-            keep_publishable(group, second, screening, valid, receipt)?;
+            filter_publishable_events_by_bisection(group, first, screening, valid, receipt)?;
+            filter_publishable_events_by_bisection(group, second, screening, valid, receipt)?;
         }
     }
     Ok(())
 }
 
 /// Builds a trial batch from the JSON of `events`, and returns why the hub would refuse it, if it would.
-fn find_refusal(
+fn find_batch_rejection_reason(
     group: &BatchGroupKey,
     events: &[&str],
     screening: &mut Option<SuppressionScreener<'_>>,

@@ -127,14 +127,14 @@ impl IntelMqPager<'_> {
             _ => 0,
         };
 
-        let omitted = self.select_omitted_and_defer(&authorised, handle, page)?;
+        let omitted = self.omit_or_defer_indicators(&authorised, handle, page)?;
         let resume_at = self.fill_page(&authorised, &omitted, sent_before, limit, page);
         page.next.within = resume_at.map(|sent| (version, sent));
         Ok(resume_at.is_none())
     }
 
     /// Returns the indicators of an object to omit. Defers the first that is not valid yet to a later page.
-    fn select_omitted_and_defer(
+    fn omit_or_defer_indicators(
         &self,
         authorised: &AuthorisedView,
         handle: &ObjectHandle,
@@ -213,7 +213,7 @@ impl IntelMqPager<'_> {
         let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { return Ok(()) };
 
         let unsent = self.list_unsent_indicators(&authorised, first)?;
-        let due = self.select_due(&unsent, limit - page.events);
+        let due = self.select_now_valid_indicators(&unsent, limit - page.events);
 
         // A later page continues with the first indicator that is not sent now.
         if let Some(next) = unsent.into_iter().nth(due.len()) {
@@ -229,7 +229,7 @@ impl IntelMqPager<'_> {
     }
 
     /// Returns up to `count` of the deferred indicators that are valid now, choosing those that became valid first.
-    fn select_due(&self, deferred: &BTreeSet<DeferredIndicator>, count: usize) -> HashSet<ObjectUuid> {
+    fn select_now_valid_indicators(&self, deferred: &BTreeSet<DeferredIndicator>, count: usize) -> HashSet<ObjectUuid> {
         deferred
             .iter()
             .take_while(|(valid_from, ..)| *valid_from <= self.now)

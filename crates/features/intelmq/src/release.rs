@@ -165,7 +165,7 @@ impl SpoolPublisher {
         publisher.release_or_hold(build_unattended_release_request(native, parameters)).await?;
 
         let reader = access.reader(account.principal(), OUTPUT, std::sync::Weak::new());
-        Ok(block_in_place(|| reader.record_access(AccessAction::Published, &batch.uuid))?)
+        Ok(block_in_place(|| reader.write_access_log_entry(AccessAction::Published, &batch.uuid))?)
     }
 
     fn build_country_addressing(&self, country: Country) -> Result<Addressing, ServiceError> {
@@ -183,7 +183,7 @@ impl SpoolPublisher {
     /// Whether the batch was already published, which happens if the hub stopped before removing it.
     fn is_published_or_held(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
-        let held = publisher.list_held().map_err(ServiceError::internal)?;
+        let held = publisher.list_held_publishes().map_err(ServiceError::internal)?;
         let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
         Ok(seal.is_delivered || is_held || !publisher.list_known_versions(&seal.uuid)?.is_empty())
     }

@@ -72,7 +72,7 @@ fn format_status(lake: &LakeStatus) -> String {
     let mut table = Table::new(2);
     table.add_row(["holds", &describe_content(lake)]);
     table.add_row(["state", &target::format_connector_health(&lake.target)]);
-    for (name, text) in target::problem_rows(lake.target.error.as_ref()) {
+    for (name, text) in target::build_error_and_hint_rows(lake.target.error.as_ref()) {
         table.add_row([name, &text]);
     }
 

@@ -46,10 +46,10 @@ impl LakeService {
     /// Creates the service, which writes nothing until [`run`](cresset_gateway::HubFeature::run_background_work). An invalid section is reported as
     /// a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
-        Self::with_part_weight(context, log, configs, PART_WEIGHT)
+        Self::new_with_part_size_limit(context, log, configs, PART_WEIGHT)
     }
 
-    pub(crate) fn with_part_weight(
+    pub(crate) fn new_with_part_size_limit(
         context: &GatewayContext,
         log: &Arc<LocalLog>,
         configs: &[LakeConfig],

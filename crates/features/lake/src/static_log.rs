@@ -54,7 +54,7 @@ pub(crate) fn export_log(
     summary.files_written = writer.files_written + 1;
 
     // Only now remove the partly filled tiles that full ones replace: the old checkpoint needed them.
-    writer.delete_replaced_partials()?;
+    writer.delete_replaced_partial_tiles()?;
     Ok(summary)
 }
 
@@ -126,7 +126,7 @@ impl TileWriter<'_> {
     }
 
     /// Deletes the partial tiles that have been replaced.
-    fn delete_replaced_partials(&self) -> Result<(), LakeError> {
+    fn delete_replaced_partial_tiles(&self) -> Result<(), LakeError> {
         for folder in &self.replaced_partials {
             for path in self.target.list(folder)? {
                 self.target.delete(&path)?;

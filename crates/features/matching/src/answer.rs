@@ -34,7 +34,7 @@ fn no_waiting_query_error() -> ServiceError {
 
 impl MatchingService {
     /// Approves or refuses a query that awaits manual approval. `by` identifies the operator.
-    pub async fn decide_query(
+    pub async fn approve_or_refuse_pending_query(
         self: &Arc<Self>,
         by: String,
         id: ObjectUuid,
@@ -135,15 +135,18 @@ impl MatchingService {
             }
             ReplyAction::Answer(offer, elements) => {
                 // Prepare the answer, addressed to the asker alone. It is sent below.
-                let outgoing =
-                    self.plan_message(reply_uuid, MatchBody::Answer { query: id, offer, elements }, [asker].into())?;
-                let (query, usage) = charge_for_answer(query, usage);
+                let outgoing = self.plan_message_release(
+                    reply_uuid,
+                    MatchBody::Answer { query: id, offer, elements },
+                    [asker].into(),
+                )?;
+                let (query, usage) = charge_quota_for_answer(query, usage);
                 self.charge_quota_and_reply(outgoing, query, &usage)
             }
             ReplyAction::Refuse(cause) => {
                 let outgoing =
-                    self.plan_message(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
-                let (query, usage) = charge_for_refusal(query, usage, cause);
+                    self.plan_message_release(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
+                let (query, usage) = mark_refused_and_count_refusal(query, usage, cause);
                 self.charge_quota_and_reply(outgoing, query, &usage)
             }
         }
@@ -199,7 +202,7 @@ impl MatchingService {
         let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
 
         // Count pending queries too, so that operators are never asked to approve more than the quota allows.
-        let pending = if needs_person { self.count_pending_elements(&query.hub)? } else { 0 };
+        let pending = if needs_person { self.count_values_awaiting_approval(&query.hub)? } else { 0 };
         if self.exceeds_quota(config, asker, query, usage.elements + pending) {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::Quota));
         }
@@ -265,14 +268,14 @@ impl MatchingService {
         Ok(stored.unwrap_or(QuotaUsage { day, hub, elements: 0, refusals: 0 }))
     }
 
-    fn count_pending_elements(&self, hub: &str) -> Result<u64, ServiceError> {
+    fn count_values_awaiting_approval(&self, hub: &str) -> Result<u64, ServiceError> {
         let queries: Vec<ReceivedQueryRecord> = self.records.load_with_prefix(&format!("{hub}/"))?;
         Ok(queries.iter().filter(|query| query.awaits_approval(self.now())).map(|query| query.size as u64).sum())
     }
 }
 
 /// Marks a query as charged and adds its values to `usage`, unless an earlier attempt has, and then failed to send.
-fn charge_for_answer(mut query: ReceivedQueryRecord, mut usage: QuotaUsage) -> (ReceivedQueryRecord, QuotaUsage) {
+fn charge_quota_for_answer(mut query: ReceivedQueryRecord, mut usage: QuotaUsage) -> (ReceivedQueryRecord, QuotaUsage) {
     if query.decision != QueryDecision::Charged {
         usage.elements += query.size as u64;
     }
@@ -281,7 +284,7 @@ fn charge_for_answer(mut query: ReceivedQueryRecord, mut usage: QuotaUsage) -> (
 }
 
 /// Marks a query as refused, and counts that in `usage` unless it was refused before.
-fn charge_for_refusal(
+fn mark_refused_and_count_refusal(
     mut query: ReceivedQueryRecord,
     mut usage: QuotaUsage,
     cause: MatchRejectionReason,

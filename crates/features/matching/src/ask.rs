@@ -29,7 +29,7 @@ impl MatchingService {
     ///
     /// The query asks other hubs, the holders, whether they know these values, without showing them. Returns its id.
     fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
-        let question = parse_question(form)?;
+        let question = parse_query_values_and_reason(form)?;
         let holders = self.resolve_hubs_to_query(&form.to)?;
         self.check_can_publish()?;
 
@@ -41,7 +41,7 @@ impl MatchingService {
         let elements = blind_values(&question, &seed, size);
 
         // Fail if policy withholds the query from every hub.
-        let outgoing = self.plan_message(id, MatchBody::Query { elements }, holders.clone())?;
+        let outgoing = self.plan_message_release(id, MatchBody::Query { elements }, holders.clone())?;
         outgoing.require_recipients()?;
 
         // Store two secrets that expire: the values, to show the results, and the seed, to unmask the answers.
@@ -119,7 +119,7 @@ impl MatchingService {
 
         let outcome = match &body {
             MatchBody::Answer { offer, elements, .. } => {
-                self.evaluate_answer(&record, &handle.origin, offer, elements)?
+                self.unblind_answer_and_find_matches(&record, &handle.origin, offer, elements)?
             }
             MatchBody::Refusal { cause, .. } => Some(HolderOutcome::Refused(cause.name().to_owned())),
             MatchBody::Offer { .. } | MatchBody::Query { .. } => None,
@@ -155,7 +155,7 @@ impl MatchingService {
     ///
     /// The offer is the set of keyed hashes (tags) of the values that the hub `holder` knows. Unblinding the
     /// `elements` of its answer gives the tags of the queried values under the same key.
-    fn evaluate_answer(
+    fn unblind_answer_and_find_matches(
         &self,
         query: &SentQuery,
         holder: &HubId,
@@ -183,7 +183,7 @@ impl MatchingService {
         }
 
         // A value matches if its tag is in the offer. The holder states the offer's time, so cap it at its arrival.
-        Ok(Some(match find_offered_values(&question, &seed, elements, &tags) {
+        Ok(Some(match unblind_and_find_matching_positions(&question, &seed, elements, &tags) {
             Some(matches) => HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches },
             None => HolderOutcome::Invalid,
         }))
@@ -204,7 +204,7 @@ fn list_initial_outcomes(outgoing: &OutgoingMatchObject, holders: &BTreeSet<HubI
 }
 
 /// Unblinds `elements`, and returns the positions of the values that are among `tags`. `None` if an element is invalid.
-fn find_offered_values(
+fn unblind_and_find_matching_positions(
     question: &QueryPlaintext,
     seed: &[u8; 32],
     elements: &[EncodedGroupElement],
@@ -221,7 +221,7 @@ fn find_offered_values(
 }
 
 /// Validates and normalises the values and the reason of a query.
-fn parse_question(form: &MatchQueryForm) -> Result<QueryPlaintext, ServiceError> {
+fn parse_query_values_and_reason(form: &MatchQueryForm) -> Result<QueryPlaintext, ServiceError> {
     let question =
         QueryPlaintext { reason: form.reason.trim().to_owned(), values: parse_distinct_values(&form.values)? };
     if question.values.is_empty() {

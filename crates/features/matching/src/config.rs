@@ -42,17 +42,17 @@ impl MatchingConfig {
     /// Returns a hub's quota. An entry for the hub takes precedence over one for its country.
     pub(crate) fn find_quota(&self, hub: &HubEntry) -> u64 {
         let named = |name: &String| self.per_day_for.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-        list_hub_names(hub).iter().find_map(named).map_or(self.per_day, |(_, quota)| *quota)
+        list_id_domain_and_country(hub).iter().find_map(named).map_or(self.per_day, |(_, quota)| *quota)
     }
 
     /// Returns a key of `per_day_for` that matches none of `hubs`.
     pub(crate) fn find_unknown_hub(&self, hubs: &[HubEntry]) -> Option<&String> {
         self.per_day_for
             .keys()
-            .find(|key| !hubs.iter().flat_map(list_hub_names).any(|name| key.eq_ignore_ascii_case(&name)))
+            .find(|key| !hubs.iter().flat_map(list_id_domain_and_country).any(|name| key.eq_ignore_ascii_case(&name)))
     }
 }
 
-fn list_hub_names(hub: &HubEntry) -> [String; 3] {
+fn list_id_domain_and_country(hub: &HubEntry) -> [String; 3] {
     [hub.id.to_string(), hub.domain.clone(), hub.country.to_string()]
 }

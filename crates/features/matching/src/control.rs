@@ -87,12 +87,12 @@ async fn handle_reveal(State(matching): Service, Path(id): Path<String>, body: B
 async fn handle_approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
     let id = parse_query_id(&id)?;
     caller.require_uid()?;
-    Ok(Json(matching.decide_query(describe_caller(caller), id, true).await?))
+    Ok(Json(matching.approve_or_refuse_pending_query(describe_caller(caller), id, true).await?))
 }
 
 async fn handle_refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
     let id = parse_query_id(&id)?;
-    Ok(Json(matching.decide_query(describe_caller(caller), id, false).await?))
+    Ok(Json(matching.approve_or_refuse_pending_query(describe_caller(caller), id, false).await?))
 }
 
 async fn handle_refresh_offer(State(matching): Service) -> ApiResult<OwnOffer> {

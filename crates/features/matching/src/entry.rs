@@ -21,7 +21,7 @@ pub(crate) fn extract_values(line: &str) -> Result<Vec<Observable>, InexactValue
     // Strip a trailing comment.
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = split_cells(line);
-    let (indicators, texts) = classify_cells(&cells)?;
+    let (indicators, texts) = partition_into_indicators_and_texts(&cells)?;
 
     // If one cell is an indicator, assume that the text cells are its type, date or comment.
     let is_row = cells.len() > 1 && !indicators.is_empty();
@@ -42,7 +42,7 @@ pub(crate) fn extract_values(line: &str) -> Result<Vec<Observable>, InexactValue
 }
 
 /// Sorts cells into indicators and texts. Only exact values can be matched, so ranges, wildcards and networks are refused.
-fn classify_cells(cells: &[String]) -> Result<(Vec<Observable>, Vec<Observable>), InexactValue> {
+fn partition_into_indicators_and_texts(cells: &[String]) -> Result<(Vec<Observable>, Vec<Observable>), InexactValue> {
     let mut indicators = Vec::new();
     let mut texts = Vec::new();
     for cell in cells {

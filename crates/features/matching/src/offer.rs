@@ -69,7 +69,7 @@ impl MatchingService {
     /// The hubs that would receive an offer now. Policy depends only on the marking, so planning an empty offer is enough.
     pub(crate) fn plan_offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let empty = MatchBody::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
-        self.plan_message(new_id(), empty, self.list_other_participants()?)?.require_recipients()
+        self.plan_message_release(new_id(), empty, self.list_other_participants()?)?.require_recipients()
     }
 
     /// Returns a problem that needs an operator's attention although the offer was sent.
@@ -177,7 +177,7 @@ impl MatchingService {
 
         // Hash their values under a new key. `is_cut` says that not all of them fitted.
         let OfferTags { tags, held_back, is_cut } =
-            self.compute_offer_tags((&reader, &sources), &OprfKey::from_seed(&seed), &recipients, TAGS_MAX)?;
+            self.compute_offer_keyed_hashes((&reader, &sources), &OprfKey::from_seed(&seed), &recipients, TAGS_MAX)?;
 
         // Random padding hides the exact number of values.
         let values = tags.len();
@@ -188,7 +188,7 @@ impl MatchingService {
         let id = new_id();
         let per_day = config.per_day;
         let needs_approval = self.needs_approval();
-        let outgoing = self.plan_message(id, MatchBody::Offer { per_day, needs_approval, tags }, recipients)?;
+        let outgoing = self.plan_message_release(id, MatchBody::Offer { per_day, needs_approval, tags }, recipients)?;
         let at = self.now();
         let recipients = to_id_strings(&outgoing.require_recipients()?);
 

@@ -94,8 +94,9 @@ impl MatchingService {
         let revealed = self.list_revealed_values(query, &values);
 
         // By hub: has it answered, and if not, why?
-        let hubs =
-            holders.into_iter().map(|(name, id, outcome)| build_holder_view(name, outcome, is_awaited, offers.get(id)));
+        let hubs = holders
+            .into_iter()
+            .map(|(name, id, outcome)| build_queried_hub_result(name, outcome, is_awaited, offers.get(id)));
         Ok(QueryView {
             id: query.id.clone(),
             at: query.at,
@@ -170,7 +171,7 @@ fn build_value_views(
     views
 }
 
-fn build_holder_view(
+fn build_queried_hub_result(
     hub: HubName,
     outcome: &HolderOutcome,
     is_awaited: bool,

@@ -40,8 +40,9 @@ impl MatchingService {
 
         // Send the value as an object of its own, unless an earlier call has done so.
         let author = by.clone();
-        let revealed =
-            self.run_blocking_with_service(move |matching| matching.publish_value(&author, &id, &form)).await?;
+        let revealed = self
+            .run_blocking_with_service(move |matching| matching.reveal_matched_value_once(&author, &id, &form))
+            .await?;
 
         // The question is a separate message that refers to the published object.
         let kind = MessageKind::Request.name().to_owned();
@@ -54,14 +55,14 @@ impl MatchingService {
 
         // Store the question's id with the query, so that its results can refer to it.
         self.run_blocking_with_service(move |matching| {
-            matching.record_request(&id, &revealed.object, &request.id)?;
+            matching.link_request_to_revealed_value(&id, &revealed.object, &request.id)?;
             Ok(RevealedValue { request: Some(request.id), ..revealed })
         })
         .await
     }
 
     /// Stores with the query `id` that `request` is the latest question about the revealed `object`.
-    fn record_request(&self, id: &ObjectUuid, object: &str, request: &str) -> Result<(), ServiceError> {
+    fn link_request_to_revealed_value(&self, id: &ObjectUuid, object: &str, request: &str) -> Result<(), ServiceError> {
         let _asking = self.asking.lock();
         let mut query = self.load_sent_query(id)?;
         for reveal in query.reveals.iter_mut().filter(|reveal| reveal.object == object) {
@@ -75,7 +76,7 @@ impl MatchingService {
     ///
     /// A private query shows this hub that another one knows a value, but tells that hub nothing. Revealing the value
     /// lets the two discuss it.
-    fn publish_value(
+    fn reveal_matched_value_once(
         &self,
         by: &AlertAuthor,
         id: &ObjectUuid,
@@ -90,7 +91,7 @@ impl MatchingService {
         let observable = infer_observable(form.value.trim());
 
         // A typo must not reveal a value to a hub that does not already have it.
-        let Some(position) = find_match(&query, &question, &observable.key(), &holder) else {
+        let Some(position) = find_matched_value_position(&query, &question, &observable.key(), &holder) else {
             return Err(ServiceError::usage_error("this query did not find that value at that hub").with_hint(
                 "`cresset match show` lists the matches; use `cresset publish --to` to share other values",
             ));
@@ -113,7 +114,7 @@ impl MatchingService {
         self.records.put(&query)?;
 
         // Note in the access log who has disclosed it.
-        reader.record_access(AccessAction::Published, &object)?;
+        reader.write_access_log_entry(AccessAction::Published, &object)?;
 
         Ok(self.describe_reveal(&observable, &holder, object.hyphenated()))
     }
@@ -123,7 +124,7 @@ impl MatchingService {
         self.check_can_publish()?;
         let object = new_id();
         let document = build_reveal_event(&object, value, self.now());
-        let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;
+        let outgoing = self.plan_document_release(MISP_MEDIA_TYPE, &document, hub)?;
         outgoing.require_recipients()?;
         self.publish_planned_object(outgoing)?;
         Ok(object)
@@ -153,7 +154,7 @@ fn is_still_published(reader: &Reader<'_>, reveal: &RevealRecord) -> Result<bool
 }
 
 /// Returns the position in the query of the value with this key, if it matched at the hub `holder`.
-fn find_match(query: &SentQuery, question: &QueryPlaintext, key: &str, holder: &str) -> Option<usize> {
+fn find_matched_value_position(query: &SentQuery, question: &QueryPlaintext, key: &str, holder: &str) -> Option<usize> {
     let position = question.values.iter().position(|value| value.key == key)?;
     let has_matched =
         query.holders.iter().any(|(id, outcome)| id == holder && matched_positions(outcome).contains(&position));
@@ -179,11 +180,15 @@ pub fn find_local_matches(
     let Some(value) = indicators(schema, opened.view()).next().map(|indicator| indicator.value) else {
         return Ok(None);
     };
-    list_own_objects(&reader, own_hub, value).map(Some)
+    list_own_objects_containing_value(&reader, own_hub, value).map(Some)
 }
 
 /// Lists the first objects of `own_hub` that contain `value`.
-fn list_own_objects(reader: &Reader<'_>, own_hub: HubId, value: String) -> Result<LocalMatches, ServiceError> {
+fn list_own_objects_containing_value(
+    reader: &Reader<'_>,
+    own_hub: HubId,
+    value: String,
+) -> Result<LocalMatches, ServiceError> {
     // List one object beyond the limit, to learn whether there are more.
     let query =
         Query { origins: vec![own_hub], terms: vec![vec![SearchTerm::Exact(value.clone())]], ..Query::default() };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
-use cresset_hub::publish::{PlannedPublish, plan_as_marked};
+use cresset_hub::publish::{PlannedPublish, plan_already_marked_object};
 use cresset_interop::Format;
 use cresset_interop::matching::{MATCH_MEDIA_TYPE, MatchBody, MatchFormat, MatchMessage};
 use cresset_policy::Addressing;
@@ -20,7 +20,7 @@ pub(crate) struct OutgoingMatchObject {
 
 impl MatchingService {
     /// Evaluates policy for a message without scanning its content: it has no text, and random digits cause false positives.
-    pub(crate) fn plan_message(
+    pub(crate) fn plan_message_release(
         &self,
         id: ObjectUuid,
         body: MatchBody,
@@ -30,13 +30,13 @@ impl MatchingService {
         let parsed = MatchFormat.parse_one(&document).map_err(ServiceError::internal)?;
         drop(document);
         let parameters = build_parameters(MATCH_MEDIA_TYPE, to);
-        let planned = plan_as_marked(&self.publisher, parsed, &parameters)?.pop();
+        let planned = plan_already_marked_object(&self.publisher, parsed, &parameters)?.pop();
         let planned = planned.ok_or_else(|| ServiceError::internal("no release plan for the message"))?;
         Ok(OutgoingMatchObject { planned, parameters })
     }
 
     /// Evaluates policy for an ordinary document, including the usual content checks.
-    pub(crate) fn plan_document(
+    pub(crate) fn plan_document_release(
         &self,
         media_type: &str,
         document: &[u8],

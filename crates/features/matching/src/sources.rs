@@ -21,7 +21,7 @@ use cresset_protocol::object::view::VerifiedView;
 
 use crate::oprf::OprfKey;
 use crate::service::{MatchableCandidates, MatchingService};
-use crate::values::{compute_tag, to_matching_key};
+use crate::values::{compute_keyed_hash, to_matching_key};
 
 /// Overlap between scans, because an object is timestamped before it is committed.
 const SCAN_OVERLAP_S: u64 = 3_600;
@@ -61,7 +61,7 @@ impl TagCollector<'_> {
                 self.result.is_cut = true;
                 return;
             }
-            self.result.tags.push(compute_tag(self.key, &value));
+            self.result.tags.push(compute_keyed_hash(self.key, &value));
         }
     }
 }
@@ -101,7 +101,7 @@ impl MatchingService {
         reader: &Reader<'_>,
         candidates: &mut MatchableCandidates,
     ) -> Result<Vec<OfferSource>, ServiceError> {
-        self.scan_for_candidates(reader, candidates)?;
+        self.collect_new_matchable_objects(reader, candidates)?;
 
         let mut sources = Vec::new();
         for id in candidates.ids.clone() {
@@ -133,7 +133,7 @@ impl MatchingService {
     /// Adds to `candidates` this hub's objects that were stored since the last scan and are marked as matchable,
     /// meaning that other hubs may privately test their values against them. Remembering the ids saves scanning all
     /// objects every few minutes.
-    fn scan_for_candidates(
+    fn collect_new_matchable_objects(
         &self,
         reader: &Reader<'_>,
         candidates: &mut MatchableCandidates,
@@ -178,7 +178,7 @@ impl MatchingService {
     ///
     /// The values come from the objects in `sources`. A value is left out unless its marking (TLP label and handling
     /// rules) allows offering it to all `recipients`. The result's `is_cut` says that the limit has left some out.
-    pub(crate) fn compute_offer_tags(
+    pub(crate) fn compute_offer_keyed_hashes(
         &self,
         (reader, sources): (&Reader<'_>, &[OfferSource]),
         key: &OprfKey,
@@ -202,7 +202,7 @@ impl MatchingService {
                 continue;
             }
 
-            self.collect_object_tags(view, &is_offerable, &mut collector)?;
+            self.collect_indicator_keyed_hashes(view, &is_offerable, &mut collector)?;
             if collector.result.is_cut {
                 break;
             }
@@ -213,7 +213,7 @@ impl MatchingService {
     /// Adds keyed hashes of one object's indicators to `collector` until that is full. Other hubs use these hashes
     /// to find out privately whether this hub knows a value. Each part (unit) of the object has a marking, its TLP
     /// label and handling rules. Indicators whose marking fails `is_offerable` are only counted, as held back.
-    fn collect_object_tags(
+    fn collect_indicator_keyed_hashes(
         &self,
         view: &VerifiedView,
         is_offerable: &dyn Fn(&Marking) -> bool,

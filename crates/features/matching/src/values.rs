@@ -110,7 +110,7 @@ pub(crate) fn to_matching_key(stored: Observable) -> Option<String> {
     (!matches!(observable, Observable::Network(_))).then(|| observable.key())
 }
 
-pub(crate) fn compute_tag(secret: &OprfKey, key: &str) -> u64 {
+pub(crate) fn compute_keyed_hash(secret: &OprfKey, key: &str) -> u64 {
     with_oprf_input(key, |input| truncate_to_tag(&secret.evaluate(input)))
 }
 

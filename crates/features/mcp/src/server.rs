@@ -77,7 +77,7 @@ impl McpRequestHandler {
 
         // The model gets to read what it can act on. Any other failure fails the request.
         match outcome {
-            Ok(Some(result)) => Ok(response::wrap_result(&result)),
+            Ok(Some(result)) => Ok(response::build_size_limited_tool_result(&result)),
             Ok(None) => Ok(response::not_found_error()),
             Err(McpToolError::Query(error)) => Ok(response::invalid_argument_error(&error)),
             Err(McpToolError::Failed(error)) => Err(error),

@@ -216,7 +216,7 @@ fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolAr
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
     let id = id.map_err(|_| QueryError::unexpected_value("uuid", &uuid, "the UUID of an object"))?;
     let Some(view) = reader.get(&id)? else { return Ok(None) };
-    let object = ObjectRow::from_view(context, &view).with_origin(reader, view.handle(), view.grant())?;
+    let object = ObjectRow::from_view(context, &view).load_import_origin(reader, view.handle(), view.grant())?;
     Ok(Some(json!(unit_pages::read_units_page(context, &view, object, arguments.get_text("cursor").as_deref())?)))
 }
 

@@ -59,7 +59,7 @@ fn discard_erased_drafts_and_clusters(
         && removal.origin == events.hub.id()
         && events.withdrawals.find_legal_hold(&removal.uuid)?.is_none();
     if removal.is_erased || awaits_erasure {
-        for entry in events.contributions.discard_copies(removal)? {
+        for entry in events.contributions.discard_drafts_of_removed_version(removal)? {
             events.clusters.remove_organisation(&entry.contribution.organisation);
         }
     }
@@ -90,7 +90,7 @@ fn withdraw_and_destroy_annotations(
             events.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))?;
         }
 
-        contributions.discard_where(&uuid, |_| true)?;
+        contributions.discard_matching_drafts(&uuid, |_| true)?;
     }
     Ok(())
 }
@@ -196,7 +196,9 @@ fn erase_contribution_if_selected(
     // Store the cleaned copy if there is one. Otherwise discard the whole contribution.
     match redacted {
         Some(document) => contributions.replace_document(entry, document),
-        None => contributions.discard_where(&contribution.event, |current| current.number == *number).map(drop),
+        None => {
+            contributions.discard_matching_drafts(&contribution.event, |current| current.number == *number).map(drop)
+        }
     }
 }
 

@@ -41,7 +41,7 @@ impl NumericIds {
     }
 
     /// Registers an event and everything in it. This has to happen before any of it is served.
-    pub(crate) fn register_event(&self, reader: &Reader<'_>, grant: &ReadGrant, event: &VerifiedView) {
+    pub(crate) fn assign_event_and_element_ids(&self, reader: &Reader<'_>, grant: &ReadGrant, event: &VerifiedView) {
         let registered = reader.memoise(grant, IdsRegisteredFlag::default);
         if !registered.0.load(Ordering::Acquire) {
             registered.0.store(self.register_events([event]), Ordering::Release);
@@ -49,7 +49,7 @@ impl NumericIds {
     }
 
     /// Registers the elements of a partial view, and those that they refer to: a reference is served with its target's id.
-    pub(crate) fn register_part(&self, part: &VerifiedView) {
+    pub(crate) fn assign_ids_to_partial_view(&self, part: &VerifiedView) {
         let mut uuids = vec![part.share().uuid];
         for unit in part.units().iter() {
             let targets = unit

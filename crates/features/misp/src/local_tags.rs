@@ -101,7 +101,7 @@ impl LocalTags {
 
     pub(crate) fn list_all(&self) -> Vec<(ObjectUuid, ObjectUuid, String)> {
         let all = self.tags.read();
-        let rows = all.iter().flat_map(|(organisation, own)| to_rows(organisation, own));
+        let rows = all.iter().flat_map(|(organisation, own)| build_local_tag_rows(organisation, own));
         rows.flat_map(|(of, event, tags)| tags.into_iter().map(move |tag| (of, event, tag))).collect()
     }
 
@@ -130,7 +130,9 @@ impl LocalTags {
 
         if tags.is_empty() {
             all_tags.remove(&organisation);
-        } else if codec::encode(&to_rows(&organisation, tags).collect::<Vec<LocalTagRow>>()).len() > OWN_BYTES_MAX {
+        } else if codec::encode(&build_local_tag_rows(&organisation, tags).collect::<Vec<LocalTagRow>>()).len()
+            > OWN_BYTES_MAX
+        {
             return Err(LocalTagsError::TooMany);
         }
 
@@ -141,7 +143,7 @@ impl LocalTags {
     /// Replaces the tags of all organisations. The caller holds the write lock.
     fn save_all(&self, all_tags: BTreeMap<ObjectUuid, Arc<OrganisationTags>>) -> Result<(), LocalTagsError> {
         let bytes = codec::encode(
-            &all_tags.iter().flat_map(|(owner, tags)| to_rows(owner, tags)).collect::<Vec<LocalTagRow>>(),
+            &all_tags.iter().flat_map(|(owner, tags)| build_local_tag_rows(owner, tags)).collect::<Vec<LocalTagRow>>(),
         );
         // A larger file could not be read at the next start.
         if bytes.len() > FILE_BYTES_MAX {
@@ -155,7 +157,10 @@ impl LocalTags {
     }
 }
 
-fn to_rows<'t>(organisation: &'t ObjectUuid, own: &'t OrganisationTags) -> impl Iterator<Item = LocalTagRow> + 't {
+fn build_local_tag_rows<'t>(
+    organisation: &'t ObjectUuid,
+    own: &'t OrganisationTags,
+) -> impl Iterator<Item = LocalTagRow> + 't {
     own.iter().map(|(event, tags)| (*organisation, *event, tags.clone()))
 }
 

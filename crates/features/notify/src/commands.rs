@@ -52,7 +52,7 @@ fn format_channel(channel: &ChannelStatus) -> String {
 
     table.add_row(["content", &format!("up to {}", channel.ceiling)]);
     table.add_row(["delivery", &target::format_connector_health(&channel.target)]);
-    for (name, text) in target::problem_rows(channel.target.error.as_ref()) {
+    for (name, text) in target::build_error_and_hint_rows(channel.target.error.as_ref()) {
         table.add_row([name, &text]);
     }
 

@@ -233,9 +233,9 @@ impl ChannelConfig {
         // Early warnings go to EU bodies, and digests to the organisations that the hub serves. Both leave our own
         // organisation, so stricter rules apply to their channels.
         if self.sends_early_warnings() {
-            self.validate_early_warnings()?;
+            self.validate_early_warning_settings()?;
         }
-        self.validate_digests()?;
+        self.validate_digest_settings()?;
 
         // Last come the filters. A misspelt sector would otherwise silently match no alert.
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
@@ -245,7 +245,7 @@ impl ChannelConfig {
     }
 
     /// A channel for early warnings carries nothing else, has no filter, and goes up to TLP:AMBER.
-    fn validate_early_warnings(&self) -> Result<(), ConfigError> {
+    fn validate_early_warning_settings(&self) -> Result<(), ConfigError> {
         let outside = "`early-warning` goes outside your organisation";
         self.require_valid_setting(
             self.subscribe.len() == 1,
@@ -281,7 +281,7 @@ impl ChannelConfig {
         )
     }
 
-    fn validate_digests(&self) -> Result<(), ConfigError> {
+    fn validate_digest_settings(&self) -> Result<(), ConfigError> {
         if !self.is_subscribed_to(NotificationTopic::Concerns) {
             self.require_valid_setting(self.account.is_none(), "account", "applies to `concerns` only")?;
             return self.require_valid_setting(self.digest.is_none(), "digest", "applies to `concerns` only");

@@ -154,7 +154,7 @@ fn record_acceptance(channel: &Channel, entry: &mut OutboxEntry, recipient: Stri
 /// Holds back what leaves the organisation while the hub may not release data.
 fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryError> {
     if channel.config.sends_early_warnings() {
-        let releases = channel.sources.alerts.check_may_release();
+        let releases = channel.sources.alerts.check_channel_delivery_allowed();
         releases.map_err(|reason| Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
     }
 

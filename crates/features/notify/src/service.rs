@@ -38,10 +38,10 @@ impl Notifier {
         conditions: Arc<dyn ConditionSource>,
         configs: &[ChannelConfig],
     ) -> Result<Self, StoreError> {
-        Self::with_state_period(context, alerts, conditions, configs, STATE_PERIOD)
+        Self::open_with_poll_interval(context, alerts, conditions, configs, STATE_PERIOD)
     }
 
-    pub(crate) fn with_state_period(
+    pub(crate) fn open_with_poll_interval(
         context: &GatewayContext,
         alerts: Arc<AlertService>,
         conditions: Arc<dyn ConditionSource>,

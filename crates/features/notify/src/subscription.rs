@@ -59,7 +59,7 @@ impl NotificationTopic {
 
 impl Subscription {
     /// Whether all its topics stay within the hub's organisation.
-    pub fn is_adjustable(&self) -> bool {
+    pub fn has_only_internal_topics(&self) -> bool {
         self.topics.iter().all(|topic| NotificationTopic::ADJUSTABLE.contains(topic))
     }
 }
@@ -76,7 +76,7 @@ impl ChannelConfig {
 
     /// The same destination and ceiling with another subscription.
     pub(crate) fn with_subscription(&self, subscription: Subscription) -> Result<Self, ConfigError> {
-        if !self.subscription().is_adjustable() || !subscription.is_adjustable() {
+        if !self.subscription().has_only_internal_topics() || !subscription.has_only_internal_topics() {
             return Err(self.setting_error(
                 "subscribe",
                 "topics that go outside your organisation can be set only in the configuration file",

@@ -72,7 +72,7 @@ impl ProposalOverview {
         Self {
             roster_version: roster.version().0,
             roster_expires: roster.body().expires.0,
-            waiting: list_waiting_items(parts, roster, now),
+            waiting: list_pending_roster_changes(parts, roster, now),
             certificates: list_certificate_expiries(parts, roster),
             warnings,
         }
@@ -91,7 +91,7 @@ fn list_certificate_expiries(parts: &OpenParts, roster: &VerifiedRoster) -> Vec<
 }
 
 /// Lists the open proposals, admissions and renewals, each with the officers who can take its next step.
-fn list_waiting_items(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
+fn list_pending_roster_changes(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
     // An officer can sign only one proposal.
     let signatures = parts.proposals.keys().flat_map(|digest| parts.list_signatures(*digest));
     let all_signers = Vec::from_iter(signatures.map(|signature| signature.role.clone()));
@@ -155,7 +155,7 @@ fn build_roster_renewal_item(
     now: UnixSeconds,
 ) -> Option<WaitingItem> {
     let expires = roster.body().expires;
-    let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.notice_days() * SECONDS_PER_DAY;
+    let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.advance_warning_days() * SECONDS_PER_DAY;
     if !is_due {
         return None;
     }

@@ -54,7 +54,7 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
 
 /// Refreshes the open parts, and returns the error if that fails. A lasting error is logged only once.
 async fn refresh_parts_and_log_error(service: Arc<ProposalService>, last_error: Option<String>) -> Option<String> {
-    let message = run_blocking(move || service.refresh_open_parts()).await.err()?.message;
+    let message = run_blocking(move || service.refresh_and_list_pending_digests()).await.err()?.message;
     if last_error.as_ref() != Some(&message) {
         tracing::warn!(error = %message, "cannot store the officers' open proposals");
     }
@@ -66,7 +66,7 @@ async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {
     loop {
         let generation = Some(service.generation());
         if exchanged != generation {
-            match exchange_parts(&service, hub).await {
+            match exchange_proposal_documents_with_peer(&service, hub).await {
                 Ok(()) => exchanged = generation,
                 Err(error) => {
                     tracing::debug!(%hub, %error, "cannot exchange proposals with a peer; retrying");
@@ -79,9 +79,9 @@ async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {
 }
 
 /// Fetches the parts that this hub lacks, then sends those that the peer lacks.
-async fn exchange_parts(service: &Arc<ProposalService>, hub: HubId) -> Result<(), ServiceError> {
+async fn exchange_proposal_documents_with_peer(service: &Arc<ProposalService>, hub: HubId) -> Result<(), ServiceError> {
     let listing = service.clone();
-    let known_parts = run_blocking(move || listing.refresh_open_parts()).await?;
+    let known_parts = run_blocking(move || listing.refresh_and_list_pending_digests()).await?;
     let request = ProposalMessage { known_parts, ..ProposalMessage::default() };
     let response = match service.network.exchange_proposals(hub, &request).await {
         // An earlier release. It gets the finished roster in the usual way.

@@ -76,7 +76,7 @@ impl ProposalService {
     }
 
     /// Follows the roster, the clock and this hub's certificate. Returns the parts that are open now.
-    pub(crate) fn refresh_open_parts(&self) -> Result<BTreeSet<PartDigest>, ServiceError> {
+    pub(crate) fn refresh_and_list_pending_digests(&self) -> Result<BTreeSet<PartDigest>, ServiceError> {
         Ok(self.lock_refreshed_state()?.parts.digests())
     }
 

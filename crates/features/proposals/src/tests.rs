@@ -155,7 +155,7 @@ async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_kept_without_a_valid_signature() {
     let bench = Bench::start().await;
-    let before = bench.service.refresh_open_parts().unwrap();
+    let before = bench.service.refresh_and_list_pending_digests().unwrap();
     let mut parts = bench.signed("officer-1", &bench.draft());
     parts.extend(bench.service.merge_and_reply_to_hub(&ProposalMessage::default()).unwrap().parts);
     assert_eq!(parts[2].kind, CERTIFICATE_CHAIN);
@@ -167,7 +167,7 @@ async fn nothing_is_kept_without_a_valid_signature() {
     parts.push(part(PartKind::POLICY, PolicyBundle::overlay("agreement", 1, Layer::Consortium, "").to_bytes()));
     parts.push(part(PartKind::WELCOME, vec![1]));
     assert_eq!(bench.post(parts).len(), 2);
-    assert_eq!(bench.service.refresh_open_parts().unwrap(), before);
+    assert_eq!(bench.service.refresh_and_list_pending_digests().unwrap(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -77,7 +77,9 @@ impl PartVerifier {
         let roster = &self.snapshot.roster;
         let request = RenewalRequest::from_bytes(bytes)?;
         let body = request.authenticate(roster, self.now, &Verifier)?;
-        let Some(hub) = roster.hub(&body.hub).filter(|hub| has_unlisted_keys(&body, hub)) else { return Ok(None) };
+        let Some(hub) = roster.hub(&body.hub).filter(|hub| has_keys_missing_from_roster(&body, hub)) else {
+            return Ok(None);
+        };
 
         if !self.snapshot.may_receive(&hub.id) {
             return Err(format!("{} is suspended or blocked, so its request must travel as a file", hub.domain).into());
@@ -121,7 +123,7 @@ impl PartVerifier {
     }
 }
 
-fn has_unlisted_keys(body: &RenewalBody, hub: &HubEntry) -> bool {
+fn has_keys_missing_from_roster(body: &RenewalBody, hub: &HubEntry) -> bool {
     let log_keys = || hub.logs.iter().flat_map(|log| &log.keys);
     body.next_tls_key.as_ref().is_some_and(|key| !hub.tls_keys.contains(&p384_spki_digest(key)))
         || body.log.as_ref().is_some_and(|next| !log_keys().any(|period| period.keys == next.keys))

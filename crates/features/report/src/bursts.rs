@@ -91,7 +91,7 @@ impl Bursts {
         scope: &ActivitySelection,
     ) -> Self {
         // Sum the daily counts by week, for each subject (a sector, hub or format) and in total.
-        let series_by_name = build_series(counts, countries, last_day);
+        let series_by_name = build_weekly_count_series(counts, countries, last_day);
         let mut total = WeeklySeries::default();
         for count in counts {
             total.add(count, last_day);
@@ -164,7 +164,7 @@ fn find_bursts_in_week(
 }
 
 /// Sums the counts by week for each source, format and sector.
-fn build_series<'c>(
+fn build_weekly_count_series<'c>(
     counts: &[DailyCount],
     countries: &'c HubCountries,
     last_day: u64,

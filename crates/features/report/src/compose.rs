@@ -74,7 +74,11 @@ pub(crate) fn compose_report(
 
     // Whatever the report cites or counts raises its label.
     let sections = collect_sections(&mut entries, alerts, &period)?;
-    raise_labels_for_counts(opener, &mut entries.tracker, &list_counted_parts(&period, &sections.bursts))?;
+    inherit_labels_from_counted_objects(
+        opener,
+        &mut entries.tracker,
+        &list_object_groups_behind_figures(&period, &sections.bursts),
+    )?;
     entries.sort_pinned_first();
 
     let view = build_draft_view(&entries, are_texts_withheld, period.time_span().start)?;
@@ -235,7 +239,7 @@ fn describe_incomplete_data(opener: &ReportObjectReader<'_>, period: &ReportPeri
 }
 
 /// Lists the objects that the report's figures count: those of the period, late arrivals, and those compared with.
-fn list_counted_parts<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [CountedPart<'c>; 3] {
+fn list_object_groups_behind_figures<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [CountedPart<'c>; 3] {
     // Burst detection uses all earlier weeks, so their labels affect the report's label.
     let compared_from = if bursts.judged_weeks > 0 { period.first_known_day } else { period.first_compared_day() };
     let earlier = period.counts_since(compared_from).iter().filter(|count| count.day < period.first_day);
@@ -278,7 +282,7 @@ fn detect_and_collect_bursts(entries: &mut EntryCollector<'_>, period: &ReportPe
             ),
             ..NewEntry::default()
         };
-        if entries.collect_count_entry(entry, &ActivitySelection::parse(&burst.objects.query)?)? {
+        if entries.add_statistic_and_check_listed(entry, &ActivitySelection::parse(&burst.objects.query)?)? {
             bursts.found.push(burst);
         }
     }
@@ -287,7 +291,7 @@ fn detect_and_collect_bursts(entries: &mut EntryCollector<'_>, period: &ReportPe
 
 /// Raises the report's labels to those of the counted objects, and records which objects have the strictest. Call
 /// it after everything else that can raise the label.
-fn raise_labels_for_counts(
+fn inherit_labels_from_counted_objects(
     opener: &ReportObjectReader<'_>,
     tracker: &mut ReportInputTracker,
     parts: &[CountedPart<'_>],
@@ -364,7 +368,7 @@ fn describe_and_cite_withdrawal(
     let class = opener.context.withdrawals.latest_withdrawal_class(&stats.uuid)?;
     // Show the title only if the object was withdrawn as a mistake (otherwise it must be destroyed), and never to other hubs.
     let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
-    let opened = if has_title { opener.open_withdrawn(&stats.uuid)? } else { None };
+    let opened = if has_title { opener.open_withdrawn_object_heading(&stats.uuid)? } else { None };
     let object = match opened {
         Some(opened) => tracker.record_citation(ReportPart::Withdrawals, &opened),
         None => CitedObject {

@@ -216,7 +216,7 @@ impl<'a> PeriodCorrelation<'a> {
         };
         let detail = format!("Named in “{}”{others} · {}", example.citation.title, spread.format_reporters());
 
-        let entry = exploited::build_entry(self.opener, known, &detail)?;
+        let entry = exploited::build_exploited_vulnerability_entry(self.opener, known, &detail)?;
         let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &examples)? else { return Ok(None) };
         Ok(Some(Vulnerability { id: known.cve.clone(), remark: exploited::describe_vulnerability(known), spread }))
     }

@@ -42,7 +42,7 @@ pub(crate) fn collect_warning_entries(
     for entry in list_open_warnings(alerts, &opener.reader)? {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
         let Some(opened) = opener.open(&uuid)? else { continue };
-        add_warning(entries, &mut section, &opened, entry.stored)?;
+        add_or_count_alert(entries, &mut section, &opened, entry.stored)?;
     }
 
     Ok(section)
@@ -51,7 +51,7 @@ pub(crate) fn collect_warning_entries(
 /// Adds the alert in `opened` to the warnings section of the situation report, or only counts it if the section is
 /// full. An alert that is only counted still raises the report's sharing label. Does nothing if the object is not
 /// an alert.
-fn add_warning(
+fn add_or_count_alert(
     entries: &mut EntryCollector<'_>,
     section: &mut TruncatedList<ReportedAlert>,
     opened: &AudienceFilteredObject<'_>,
@@ -60,7 +60,7 @@ fn add_warning(
     let Some(alert) = Alert::from_view(&opened.view) else { return Ok(()) };
 
     // Find which of the organisations that this hub serves the alert concerns.
-    let concerned = entries.opener.find_concerned_by_object(opened)?;
+    let concerned = entries.opener.find_organisations_affected_by_object(opened)?;
 
     // Beyond the limit a warning is only counted, unless the analyst has pinned, dropped or commented on it.
     if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
@@ -101,7 +101,7 @@ fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTr
     let ReportedAlert { object, severity, day, .. } = warning;
     let mut detail = format!("Open warning of {severity} severity · {}, {day}", object.source_country_name());
     let mut scope = String::new();
-    let affected = warning.format_affected();
+    let affected = warning.format_affected_countries_and_sectors();
     if !affected.is_empty() {
         scope = format!(" (affected: {affected})");
         detail = [detail, affected].join(" · ");
@@ -191,7 +191,7 @@ fn rank_and_record_concerned_constituents(
     let mut compared = Vec::new();
     for uuid in objects {
         let concerned = match entries.opener.open(&uuid)? {
-            Some(opened) => entries.opener.find_concerned_by_object(&opened)?,
+            Some(opened) => entries.opener.find_organisations_affected_by_object(&opened)?,
             None => BTreeSet::new(),
         };
         compared.push((concerned.len(), uuid));
@@ -231,7 +231,7 @@ fn add_object_entry(
 
     let Some(opened) = opener.open(uuid)? else { return Ok(None) };
     let (development, sectors) = describe_object(opener, &opened);
-    let concerned = opener.find_concerned_by_object(&opened)?;
+    let concerned = opener.find_organisations_affected_by_object(&opened)?;
     let entry = build_object_entry(&development, sectors, concerned);
     if !entries.add_entry_and_check_listed(entry, std::slice::from_ref(&opened))? {
         return Ok(None);

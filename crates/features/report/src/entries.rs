@@ -97,7 +97,7 @@ impl<'a> EntryCollector<'a> {
         // A dropped entry is collected too, so that the analyst can restore it.
         let comment = if is_listed { self.include_comment_if_readable(&id)? } else { None };
         let view = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
-        let basis = build_basis(objects, self.opener.now);
+        let basis = summarise_entry_source_objects(objects, self.opener.now);
         self.collected.push(CollectedEntry { view, kind, action, sectors, basis });
 
         if is_listed {
@@ -107,13 +107,13 @@ impl<'a> EntryCollector<'a> {
     }
 
     /// Like [`Self::add_entry_and_check_listed`] for a count. Its newest objects are opened only if the analyst has decided something about it.
-    pub(crate) fn collect_count_entry(
+    pub(crate) fn add_statistic_and_check_listed(
         &mut self,
         entry: NewEntry,
         objects: &ActivitySelection,
     ) -> Result<bool, ServiceError> {
         let basis = match self.opener.draft.find_choice(&entry.id) {
-            Some(_) => self.opener.open_newest(objects, COUNTED_BASIS_MAX)?,
+            Some(_) => self.opener.open_newest_selected_objects(objects, COUNTED_BASIS_MAX)?,
             None => Vec::new(),
         };
         self.add_entry_and_check_listed(entry, &basis)
@@ -156,7 +156,7 @@ impl<'a> EntryCollector<'a> {
 }
 
 /// Records which objects an entry is based on, and their strictest TLP at the time `at`.
-fn build_basis(objects: &[AudienceFilteredObject<'_>], at: u64) -> EntryBasis {
+fn summarise_entry_source_objects(objects: &[AudienceFilteredObject<'_>], at: u64) -> EntryBasis {
     EntryBasis {
         objects: objects.iter().filter_map(|object| object.input).collect(),
         tlp: strictest_tlp(objects, at),
@@ -183,7 +183,7 @@ fn open_basis_objects_if_visible<'a>(
     for input in &basis.objects.0 {
         let Some(object) = opener.open(&input.uuid)? else { return Ok(None) };
         let inherited = basis.inherited.get(&input.uuid.hyphenated());
-        if !opener.reader.may_show_text_about(input, basis.tlp, inherited, &object.view)? {
+        if !opener.reader.may_disclose_derived_text(input, basis.tlp, inherited, &object.view)? {
             return Ok(None);
         }
         objects.push(object);

@@ -78,9 +78,9 @@ impl Report {
     fn to_markdown(&self) -> String {
         let mut out = format!("# {}\n", self.title());
         self.write_first_page(&mut out);
-        self.write_developments(&mut out);
+        self.write_warnings_pins_and_bursts(&mut out);
         self.write_correlations(&mut out);
-        self.write_figures(&mut out);
+        self.write_counts_and_withdrawals(&mut out);
 
         let mut notes = vec!["This report draws only on objects that every hub was given.".to_owned()];
         notes.extend_from_slice(&self.notes);
@@ -129,7 +129,7 @@ impl Report {
     }
 
     /// Writes the open warnings, pinned objects and bursts.
-    fn write_developments(&self, out: &mut String) {
+    fn write_warnings_pins_and_bursts(&self, out: &mut String) {
         let warnings = self.warnings.entries.iter().map(|warning| self.format_warning(warning));
         write_list(out, "Open warnings", append_omitted_count(warnings, self.warnings.omitted_count()), "None.");
 
@@ -143,7 +143,7 @@ impl Report {
     /// Writes the campaigns, common values and exploited vulnerabilities.
     fn write_correlations(&self, out: &mut String) {
         self.write_campaigns(out);
-        self.write_overlaps(out);
+        self.write_cross_country_values(out);
         self.write_vulnerabilities(out);
         self.write_newly_exploited(out);
     }
@@ -168,7 +168,7 @@ impl Report {
     }
 
     /// Writes how many values several countries have in common.
-    fn write_overlaps(&self, out: &mut String) {
+    fn write_cross_country_values(&self, out: &mut String) {
         let overlaps = self.overlaps.entries.iter().map(|overlap| {
             let comment = self.format_comment_on(&overlap.entry);
             format!(
@@ -206,7 +206,7 @@ impl Report {
     }
 
     /// Writes the counts by sector and country, and the withdrawals.
-    fn write_figures(&self, out: &mut String) {
+    fn write_counts_and_withdrawals(&self, out: &mut String) {
         write_list(out, "Sectors", self.sectors.iter().map(format_count_row).collect(), "No object names a sector.");
         write_list(out, "Countries", self.sources.iter().map(format_count_row).collect(), "None.");
 
@@ -217,7 +217,7 @@ impl Report {
     }
 
     fn format_warning(&self, warning: &ReportedAlert) -> String {
-        let names = escape_markdown(&warning.format_affected());
+        let names = escape_markdown(&warning.format_affected_countries_and_sectors());
         let affected = if names.is_empty() { String::new() } else { format!("; concerns {names}") };
         let comment = self.format_comment_on(&warning.object.uuid);
         format!(

@@ -57,7 +57,7 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
         };
 
         // The analyst may have dropped this sector from the report.
-        if entries.collect_count_entry(build_sector_entry(&sector), &selection)? {
+        if entries.add_statistic_and_check_listed(build_sector_entry(&sector), &selection)? {
             in_sectors.extend(members);
             sectors.push(sector);
         }

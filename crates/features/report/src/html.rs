@@ -69,15 +69,15 @@ impl ReportSections {
     }
 
     /// The actions for the first page, and the others.
-    fn split_actions(&self) -> (&[String], &[String]) {
+    fn split_actions_at_page_break(&self) -> (&[String], &[String]) {
         split_to_fit(&self.report.actions, ACTION_LINES_MAX, |action| count_printed_lines(action))
     }
 
     /// The key points that leave room on the first page for who is affected and what to do, and the others.
-    fn split_key_points(&self) -> (&[KeyPoint], &[KeyPoint]) {
+    fn paginate_key_points(&self) -> (&[KeyPoint], &[KeyPoint]) {
         let sectors = &self.report.affected.sectors;
         let comments = sectors.iter().filter_map(|sector| self.report.find_comment_unless_key_point(&sector.entry));
-        let actions = self.split_actions().0.iter().map(String::as_str);
+        let actions = self.split_actions_at_page_break().0.iter().map(String::as_str);
         let taken = 3 + sectors.len().div_ceil(2) + comments.chain(actions).map(count_printed_lines).sum::<usize>();
         split_to_fit(&self.report.key_points, FIRST_PAGE_LINES.saturating_sub(taken), |point| {
             [Some(&point.text), point.detail.as_ref(), point.comment.as_ref()]
@@ -119,7 +119,7 @@ impl ReportSections {
     }
 
     /// The catalogues' new entries that no object names, each with its id.
-    fn list_unmentioned_exploited(&self) -> Vec<(&str, &str)> {
+    fn list_unmentioned_exploited_vulnerabilities(&self) -> Vec<(&str, &str)> {
         let is_named =
             |id: &str| self.report.vulnerabilities.iter().flat_map(|list| &list.entries).any(|entry| entry.id == id);
         let lines = self.report.newly_exploited.entries.iter().map(|line| (extract_cve_id(line), line.as_str()));
@@ -127,7 +127,7 @@ impl ReportSections {
     }
 
     /// Whom an entry concerns.
-    fn describe_concerned(&self, id: &str) -> Option<String> {
+    fn format_affected_constituent_count(&self, id: &str) -> Option<String> {
         let entry = self.report.find_entry(id).filter(|entry| entry.constituents > 0)?;
         Some(format!("Concerns {}", text::format_count_with_noun(entry.constituents, "constituent")))
     }

@@ -101,7 +101,7 @@ impl<'a> ReportObjectReader<'a> {
     }
 
     /// Opens up to `limit` of the selected objects that are not dropped, newest first.
-    pub(crate) fn open_newest(
+    pub(crate) fn open_newest_selected_objects(
         &self,
         objects: &ActivitySelection,
         limit: usize,
@@ -134,7 +134,7 @@ impl<'a> ReportObjectReader<'a> {
     }
 
     /// The constituent organisations whose assets the audience's part of an object names.
-    pub(crate) fn find_concerned_by_object(
+    pub(crate) fn find_organisations_affected_by_object(
         &self,
         opened: &AudienceFilteredObject<'_>,
     ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
@@ -143,13 +143,16 @@ impl<'a> ReportObjectReader<'a> {
     }
 
     /// The constituent organisations that have registered the product of an exploited vulnerability.
-    pub(crate) fn find_concerned_by_vulnerability(&self, cve: &str) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    pub(crate) fn find_organisations_affected_by_cve(&self, cve: &str) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let accounts = self.concerns.map(|concerns| concerns.find_accounts_for_vulnerability(cve)).transpose()?;
         Ok(accounts.iter().flatten().map(|account| account.organisation.uuid).collect())
     }
 
     /// Opens enough of a withdrawn object to cite its title.
-    pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
+    pub(crate) fn open_withdrawn_object_heading(
+        &self,
+        uuid: &ObjectUuid,
+    ) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
         let Some(handle) = self.reader.list_version_handles(uuid)?.pop() else { return Ok(None) };
         self.reader.open_heading_unlogged(&handle)?.map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
@@ -280,14 +283,14 @@ impl ReportInputTracker {
 
         // The report inherits the earliest destroy-by time, and all conditions of use.
         for marking in opened.view.units().markings().collect::<BTreeSet<_>>() {
-            self.inherit_conditions(marking);
+            self.inherit_handling_conditions(marking);
         }
 
         self.inputs.0.extend(opened.input);
         opened.citation.clone()
     }
 
-    fn inherit_conditions(&mut self, marking: &Marking) {
+    fn inherit_handling_conditions(&mut self, marking: &Marking) {
         self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
 
         for purpose in marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE) {

@@ -293,7 +293,7 @@ impl CitedObject {
 
 impl ReportedAlert {
     /// The affected countries and sectors, by name.
-    pub fn format_affected(&self) -> String {
+    pub fn format_affected_countries_and_sectors(&self) -> String {
         let names = self
             .countries
             .iter()

@@ -100,7 +100,7 @@ impl ReportService {
         }
 
         // Wait until the principal's objects are counted, and for one of the few slots for building reports.
-        let snapshot = self.require_snapshot(&principal, wait).await?;
+        let snapshot = self.await_snapshot_or_fail(&principal, wait).await?;
         let permit = self.report_permits.clone().acquire_owned().await.map_err(ServiceError::internal)?;
 
         // Build the report with the principal's access rights. `pending` changes only this copy of the draft.
@@ -219,7 +219,7 @@ impl ReportService {
         change: &DraftChange,
     ) -> Result<DraftView, ServiceError> {
         // Wait first, so that a caller who is told to retry has changed nothing.
-        self.require_snapshot(&principal, COUNT_WAIT).await?;
+        self.await_snapshot_or_fail(&principal, COUNT_WAIT).await?;
         self.change_draft(principal.clone(), change).await?;
         let request = ReportRequest { draft: true, ..change.report.clone() };
         Ok(self.compose_with_draft(Author::Staff, principal, &request, None, COUNT_WAIT).await?.draft)
@@ -243,7 +243,7 @@ impl ReportService {
         page: usize,
         wait: Duration,
     ) -> Result<ReportObjectPage, ServiceError> {
-        let snapshot = self.require_snapshot(&principal, wait).await?;
+        let snapshot = self.await_snapshot_or_fail(&principal, wait).await?;
         let permit = self.context.access.acquire_permit(ReadLane::Bulk).await.map_err(ServiceError::internal)?;
         self.read_as_principal(principal, permit, move |reports, reader| {
             ReportObjectPage::load(&reports.context, &reader, &snapshot, &selection, page)
@@ -251,7 +251,7 @@ impl ReportService {
         .await
     }
 
-    async fn require_snapshot(
+    async fn await_snapshot_or_fail(
         &self,
         principal: &Principal,
         wait: Duration,

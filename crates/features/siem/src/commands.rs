@@ -35,7 +35,7 @@ fn format_stream(stream: &StreamStatus) -> String {
     ];
 
     match stream.problem() {
-        Some(problem) => rows.extend(target::problem_rows(Some(&problem))),
+        Some(problem) => rows.extend(target::build_error_and_hint_rows(Some(&problem))),
         None if stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
             rows.push(("hint", "only PAP:GREEN and PAP:CLEAR are sent; see [national.default_pap]".to_owned()));
         }

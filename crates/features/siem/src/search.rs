@@ -83,7 +83,7 @@ impl SearchEngine {
             ));
         }
 
-        let remote = OutboundClient::with_plain_loopback(&config.url, &config.egress()).map_err(|error| match error {
+        let remote = OutboundClient::new_allowing_loopback_http(&config.url, &config.egress()).map_err(|error| match error {
             OutboundError::Address(_) => SiemError::Setting(
                 "`url` must be like https://opensearch.example:9200 or tls://syslog.example:6514, without a password",
             ),

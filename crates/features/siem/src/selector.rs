@@ -81,7 +81,7 @@ impl IndicatorSelector<'_> {
 
         // Avoid opening the object if nothing that determines its records has changed.
         let now = self.hub.now().0;
-        let version = self.format_version_key(&handle, grant.digest());
+        let version = self.format_target_version_grant_id(&handle, grant.digest());
         let detector_inputs = self.detector.decision_inputs_digest(&handle)?.to_be_bytes();
         let inputs = Some(digest(&[version.as_bytes(), &detector_inputs, self.config.tlp.label().as_bytes()]));
         if before.inputs == inputs && !before.is_due(now) && !is_stale {
@@ -101,7 +101,7 @@ impl IndicatorSelector<'_> {
         now: u64,
     ) -> Result<ObjectSyncPlan, StoreError> {
         let decisions = self.detector.assess_view(authorised)?;
-        let mut plan = self.plan_records(authorised, &decisions, before, now)?;
+        let mut plan = self.plan_siem_record_changes(authorised, &decisions, before, now)?;
 
         // Scores also depend on other objects with the same values, so they are recomputed from time to time.
         let is_scored = self.config.min_score > 0 && decisions.iter().any(|(indicator, _)| self.may_send(indicator));
@@ -123,7 +123,7 @@ impl IndicatorSelector<'_> {
     /// what it was sent `before`. `decisions` says which of the object's indicators are fit for detection. The SIEM
     /// holds each value in a numbered record, its slot. Delivered values keep their slots, new values fill free
     /// ones, and the remaining slots are emptied: going from A, B to A, C sends only C, into B's slot.
-    fn plan_records(
+    fn plan_siem_record_changes(
         &self,
         authorised: &AuthorisedView,
         decisions: &[(Indicator, DetectionDecision)],
@@ -151,7 +151,7 @@ impl IndicatorSelector<'_> {
         records.extend(build_withdrawals(object, &occupied, &filled));
 
         // Describe what the SIEM will hold after a successful delivery, and when to refresh it.
-        let mut after = self.summarise_delivery(&filled, decisions);
+        let mut after = self.build_delivery_state(&filled, decisions);
         if !placed.is_empty() {
             after.placement = Some(SlotPlacement::new(version, view, &placed));
             after.refresh = self.compute_refresh_time(&object, before, is_refresh || delivered.is_empty(), now);
@@ -171,7 +171,7 @@ impl IndicatorSelector<'_> {
     }
 
     /// Counts the filled slots, and finds when the first decision changes.
-    fn summarise_delivery(
+    fn build_delivery_state(
         &self,
         filled: &BTreeSet<u64>,
         decisions: &[(Indicator, DetectionDecision)],
@@ -263,7 +263,7 @@ impl IndicatorSelector<'_> {
 
     /// Computes the digest under which release 0.2 stored its selection of indicators.
     fn digest_legacy_selection(&self, authorised: &AuthorisedView, selected: &BTreeSet<usize>) -> u64 {
-        let version = self.format_version_key(authorised.handle(), authorised.grant().digest());
+        let version = self.format_target_version_grant_id(authorised.handle(), authorised.grant().digest());
         let positions: Vec<u8> = selected.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
         digest(&[version.as_bytes(), &positions])
     }
@@ -309,12 +309,12 @@ impl IndicatorSelector<'_> {
 
     /// A digest of the view. It includes the value count, in case a later release extracts different values.
     fn digest_view(&self, authorised: &AuthorisedView, values: &[ViewValue]) -> u64 {
-        let version = self.format_version_key(authorised.handle(), authorised.grant().digest());
+        let version = self.format_target_version_grant_id(authorised.handle(), authorised.grant().digest());
         digest(&[version.as_bytes(), &(values.len() as u64).to_be_bytes()])
     }
 
     /// A string that identifies the target, the object version and the access grant.
-    fn format_version_key(&self, handle: &ObjectHandle, grant: u64) -> String {
+    fn format_target_version_grant_id(&self, handle: &ObjectHandle, grant: u64) -> String {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }

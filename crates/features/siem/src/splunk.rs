@@ -51,12 +51,13 @@ impl Splunk {
             return Err(SiemError::Setting("Splunk needs `key_file` with a token, and takes no `user` or `format`"));
         };
 
-        let remote = OutboundClient::with_plain_loopback(server, &config.egress()).map_err(|error| match error {
-            OutboundError::Address(_) => SiemError::Setting(
-                "`url` must be like https://splunk.example:8088/services/collector/event, without a password",
-            ),
-            error => error.into(),
-        })?;
+        let remote =
+            OutboundClient::new_allowing_loopback_http(server, &config.egress()).map_err(|error| match error {
+                OutboundError::Address(_) => SiemError::Setting(
+                    "`url` must be like https://splunk.example:8088/services/collector/event, without a password",
+                ),
+                error => error.into(),
+            })?;
 
         let token = read_secret(file)?;
         let value = format!("Splunk {}", token.trim_start_matches("Splunk "));

@@ -117,7 +117,7 @@ impl SiemStream {
     pub(crate) async fn sync_next_page(&mut self) -> Result<bool, SiemError> {
         let outcome = self.deliver_page_then_purge().await;
         if matches!(outcome, Err(SiemError::Store(_))) {
-            self.sweep.schedule_full_pass();
+            self.sweep.schedule_full_rescan();
         }
         block_in_place(|| self.update_backlog_and_status()).map_err(SiemError::from).and(outcome)
     }
@@ -163,7 +163,7 @@ impl SiemStream {
         // Unchanged objects can be affected too, as by a new allowlist of harmless values. The sweep rechecks all
         // objects, a page in each round.
         self.sweep
-            .request_pass_if_allowlist_changed(self.context.publisher.benign().get_or_rebuild_guard().generation());
+            .request_rescan_if_allowlist_changed(self.context.publisher.benign().get_or_rebuild_guard().generation());
         let swept = block_in_place(|| self.sweep.start_pass_and_load_page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
 
@@ -222,7 +222,7 @@ impl SiemStream {
 
         let sink = block_in_place(|| SiemSink::new(&self.config, self.context.hub.domain()))?;
         let id = sink.prepare_and_identify_target(&self.config).await?;
-        self.sweep.request_pass_if_target_changed(&id);
+        self.sweep.request_rescan_if_target_changed(&id);
         let mapping = sink.find_mapping_problem().await?;
         self.status.update(|status| status.mapping = mapping);
         Ok(ConnectedSink { sink, id, checked_at: now })
@@ -294,7 +294,7 @@ impl SiemStream {
             block_in_place(|| self.ledger.save_progress_and_entries(progress, in_flight_states))?;
 
             let rejected = sink.send(&records, stamp).await?;
-            recount_as_rejected(&rejected, &mut entries);
+            count_records_as_rejected(&rejected, &mut entries);
             if may_remove_values {
                 progress.purge.record_replacement(self.context.hub.now().0);
             }
@@ -329,7 +329,7 @@ impl SiemStream {
             status.indicators = progress.indicators;
             status.rejected = progress.rejected;
             status.backlog = self.backlog;
-            status.comparing = self.sweep.is_pass_requested_or_running();
+            status.comparing = self.sweep.is_rescan_requested_or_running();
         });
         Ok(())
     }
@@ -363,7 +363,7 @@ fn fill_batch_and_schedule_rechecks(
         // Nothing will notify us when an indicator expires, or that this object affects the scores of related ones.
         // So schedule both rechecks now.
         if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
-            sweep.schedule_object_at(object, time, hub.now().0);
+            sweep.schedule_object_recheck_at(object, time, hub.now().0);
         }
         sweep.schedule_rescoring(std::mem::take(&mut plan.related));
         batch.add(object, entry, plan);
@@ -372,7 +372,7 @@ fn fill_batch_and_schedule_rechecks(
 }
 
 /// Counts records as rejected instead of delivered.
-fn recount_as_rejected(rejected: &[&SiemRecord], entries: &mut DeliveryChanges) {
+fn count_records_as_rejected(rejected: &[&SiemRecord], entries: &mut DeliveryChanges) {
     for record in rejected {
         if let Some((_, Some(after))) = entries.get_mut(&record.object) {
             after.indicators = after.indicators.saturating_sub(1);

@@ -52,18 +52,18 @@ impl SweepScheduler {
         Self { is_pass_requested: true, ..Self::default() }
     }
 
-    pub(crate) fn request_pass_if_target_changed(&mut self, id: &str) {
+    pub(crate) fn request_rescan_if_target_changed(&mut self, id: &str) {
         self.is_pass_requested |= self.target != id;
         id.clone_into(&mut self.target);
     }
 
     /// Requests a pass if the allowlist of benign values has changed.
-    pub(crate) fn request_pass_if_allowlist_changed(&mut self, generation: u64) {
+    pub(crate) fn request_rescan_if_allowlist_changed(&mut self, generation: u64) {
         self.is_pass_requested |=
             self.allowlist_generation.replace(generation).is_some_and(|before| before != generation);
     }
 
-    pub(crate) fn schedule_object_at(&mut self, object: ObjectUuid, time: u64, now: u64) {
+    pub(crate) fn schedule_object_recheck_at(&mut self, object: ObjectUuid, time: u64, now: u64) {
         if time < now + HORIZON_S {
             self.timers.insert((time.max(now + 1), object));
         }
@@ -95,7 +95,7 @@ impl SweepScheduler {
         };
 
         let change = if changed.is_empty() { ChangeExtent::Nothing } else { ChangeExtent::Objects };
-        self.schedule_objects(changed);
+        self.schedule_object_rechecks(changed);
         Ok(change)
     }
 
@@ -103,17 +103,17 @@ impl SweepScheduler {
     pub(crate) fn schedule_disputed_objects(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
         if change == ChangeExtent::Objects {
-            self.schedule_objects(before.union(disputed).copied());
+            self.schedule_object_rechecks(before.union(disputed).copied());
         }
     }
 
     /// Schedules a pass over all objects, for when changes that were already observed may have been lost.
-    pub(crate) fn schedule_full_pass(&mut self) {
+    pub(crate) fn schedule_full_rescan(&mut self) {
         self.is_pass_requested = true;
         self.checkpoint = None;
     }
 
-    fn schedule_objects(&mut self, objects: impl IntoIterator<Item = ObjectUuid>) {
+    fn schedule_object_rechecks(&mut self, objects: impl IntoIterator<Item = ObjectUuid>) {
         for object in objects {
             self.requested.entry(object).or_insert(false);
         }
@@ -123,7 +123,7 @@ impl SweepScheduler {
     pub(crate) fn take_due_objects(&mut self, now: u64) -> Vec<ObjectUuid> {
         let later = self.timers.split_off(&(now + 1, *ALL_OBJECTS.start()));
         let due = std::mem::replace(&mut self.timers, later);
-        self.schedule_objects(due.into_iter().map(|(_, object)| object));
+        self.schedule_object_rechecks(due.into_iter().map(|(_, object)| object));
 
         while self.in_delivery.len() < PAGE
             && let Some((object, is_stale)) = self.requested.pop_first()
@@ -141,7 +141,7 @@ impl SweepScheduler {
         self.running.is_some() || !self.requested.is_empty()
     }
 
-    pub(crate) fn is_pass_requested_or_running(&self) -> bool {
+    pub(crate) fn is_rescan_requested_or_running(&self) -> bool {
         self.is_pass_requested || self.running.is_some()
     }
 
@@ -151,7 +151,7 @@ impl SweepScheduler {
         access: &AccessService,
         ledger: &StreamLedger,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        self.start_pass_if_due();
+        self.start_rescan_if_due();
 
         let mut page = BTreeSet::new();
         let Some((from, _)) = &self.running else { return Ok(page) };
@@ -166,7 +166,7 @@ impl SweepScheduler {
     }
 
     /// Starts a requested pass, unless one is running or the pause after the last one has not ended.
-    fn start_pass_if_due(&mut self) {
+    fn start_rescan_if_due(&mut self) {
         if self.is_pass_requested && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
             self.is_pass_requested = false;
             self.running = Some((*ALL_OBJECTS.start(), Instant::now()));

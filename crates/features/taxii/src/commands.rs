@@ -59,7 +59,7 @@ fn format_source(source: &SourceStatus) -> String {
     ];
     rows.extend(added_after.iter().map(|time| ("read up to", time.clone())));
     rows.extend(rejections.iter().map(|line| ("rejected", line.clone())));
-    rows.extend(target::problem_rows(error.as_ref()));
+    rows.extend(target::build_error_and_hint_rows(error.as_ref()));
 
     let rows: String =
         rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", escape_untrusted(value))).collect();

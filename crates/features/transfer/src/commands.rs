@@ -135,7 +135,7 @@ fn format_incoming(import: &ImportStatus) -> String {
     let mut table = Table::new(2);
     let totals = import.totals;
     table.add_row(["state", &target::format_connector_health(&import.target)]);
-    for (name, text) in target::problem_rows(import.target.error.as_ref()) {
+    for (name, text) in target::build_error_and_hint_rows(import.target.error.as_ref()) {
         table.add_row([name, &text]);
     }
     table.add_row(["last file", &format_last_file(import.last_file, import.last_imported)]);
@@ -214,7 +214,7 @@ fn format_fork(fork: &PartnerLogFork) -> String {
 fn format_outgoing(export: &ExportStatus) -> String {
     let mut table = Table::new(2);
     table.add_row(["state", &target::format_connector_health(&export.target)]);
-    for (name, text) in target::problem_rows(export.target.error.as_ref()) {
+    for (name, text) in target::build_error_and_hint_rows(export.target.error.as_ref()) {
         table.add_row([name, &text]);
     }
 

@@ -37,7 +37,7 @@ pub struct ImportConfigError {
 /// Validates the `[[transfer_in]]` sections of the configuration, each of which names a partner consortium and the
 /// directory where its files arrive. Each partner and each directory may appear only once, counting the `outgoing`
 /// directories that this hub writes to. Returns the first problem, and reads nothing from disk.
-pub fn check_imports<'a>(
+pub fn validate_import_configs<'a>(
     imports: &'a [ImportConfig],
     outgoing: impl IntoIterator<Item = &'a PathBuf>,
 ) -> Result<(), ImportConfigError> {
@@ -77,7 +77,7 @@ mod tests {
             };
             let imports: Vec<ImportConfig> = sections.iter().map(section).collect();
             let outgoing = "/out".into();
-            check_imports(&imports, [&outgoing]).err().map(|error| error.to_string()).unwrap_or_default()
+            validate_import_configs(&imports, [&outgoing]).err().map(|error| error.to_string()).unwrap_or_default()
         };
         assert_eq!(check(&[("north", "/in/north"), ("south", "/in/south")]), "");
         assert!(check(&[("North", "/in")]).contains("`North`: `partner` must"));

@@ -15,5 +15,5 @@ mod key;
 mod pages;
 mod service;
 
-pub use config::{ImportConfig, ImportConfigError, check_imports};
+pub use config::{ImportConfig, ImportConfigError, validate_import_configs};
 pub use service::{PartnerStatus, TransferService, TransferStatus};

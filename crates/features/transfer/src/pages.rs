@@ -21,10 +21,10 @@ struct TransfersPage {
 }
 
 pub(crate) fn routes(service: Arc<TransferService>) -> Router {
-    Router::new().route("/transfers", get(handle_show)).with_state(service)
+    Router::new().route("/transfers", get(render_transfers_page)).with_state(service)
 }
 
-async fn handle_show(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
+async fn render_transfers_page(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
     let transfers = viewer.run_blocking_for_page(move || Ok(service.collect_status())).await?;
     render(&TransfersPage { page: viewer.new_page(TRANSFERS, "Transfers"), transfers })
 }

@@ -47,7 +47,7 @@ impl Reader<'_> {
     ) -> Option<ReadGrant> {
         // Errors can be ignored here, because the later call to `open` reports them.
         let profile = self.access.new_profile(handle, summary).ok()?;
-        if is_small && let Some(grant) = self.grant_unless_red(handle, &profile) {
+        if is_small && let Some(grant) = self.decide_non_red_grant(handle, &profile) {
             return Some(grant);
         }
 
@@ -58,7 +58,7 @@ impl Reader<'_> {
     }
 
     /// The grant for an object. `None` if it is hidden, shows TLP:RED, or the store fails.
-    fn grant_unless_red(&self, handle: &ObjectHandle, profile: &Arc<ObjectProfile>) -> Option<ReadGrant> {
+    fn decide_non_red_grant(&self, handle: &ObjectHandle, profile: &Arc<ObjectProfile>) -> Option<ReadGrant> {
         let visibility = self.decide_visibility(handle, profile.clone(), None).ok()?;
         visibility.grant().filter(|grant| grant.strictest_tlp() != Tlp::Red)
     }

@@ -33,7 +33,7 @@ impl TransferBoundary {
 
     /// Limits a bridge's own objects to TLP:GREEN. Other owners consent to transferring TLP:AMBER by naming the bridge as a
     /// recipient, but the bridge cannot name itself.
-    pub(super) fn restrict_for_own_objects(self) -> Self {
+    pub(super) fn cap_bridge_at_tlp_green(self) -> Self {
         match self {
             Self::Bridge(ceiling) => Self::Bridge(ceiling.min(Tlp::Green)),
             other => other,

@@ -99,7 +99,7 @@ impl Reader<'_> {
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.
-    pub fn list_newest(&self, limit: usize) -> Result<Vec<VisibleObject>, StoreError> {
+    pub fn list_newest_visible_objects(&self, limit: usize) -> Result<Vec<VisibleObject>, StoreError> {
         let catalog = &self.access.catalog;
         let mut found = Vec::new();
         for page in catalog.changes_after(catalog.feed_head()?, FEED_PAGE).newest_first().take(NEWEST_PAGES_MAX) {

@@ -14,7 +14,7 @@ use cresset_provenance::objects::ObjectRef;
 
 use super::boundary::TransferBoundary;
 use super::cache::{ClassVerdicts, ObjectProfile};
-use super::grant::{ReadGrant, keeps_times};
+use super::grant::{ReadGrant, preserves_observation_times};
 use super::handle::ObjectHandle;
 use super::output::OutputTarget;
 use crate::log::LocalLog;
@@ -44,12 +44,12 @@ impl AccessDecider<'_> {
     /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
     pub(super) fn decide_grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
         let context = self.build_object_context(handle, &profile)?;
-        let verdict = self.decide_classes(handle, &profile, &context);
+        let verdict = self.decide_access_per_marking_class(handle, &profile, &context);
         ReadGrant::from_verdict(profile, verdict)
     }
 
     /// Decides for each marking class of an object whether it is shown, and with which redactions.
-    fn decide_classes(
+    fn decide_access_per_marking_class(
         &self,
         handle: &ObjectHandle,
         profile: &ObjectProfile,
@@ -57,7 +57,7 @@ impl AccessDecider<'_> {
     ) -> ClassVerdicts {
         let mut boundary = self.boundary;
         if handle.origin == self.log.me {
-            boundary = boundary.map(TransferBoundary::restrict_for_own_objects);
+            boundary = boundary.map(TransferBoundary::cap_bridge_at_tlp_green);
         }
 
         let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
@@ -86,7 +86,7 @@ impl AccessDecider<'_> {
     }
 
     /// The storage time as part of the key of a cached decision. `None` if no rule reads a time, so that all times share one.
-    pub(crate) fn time_for_cache_key(&self, stored: UnixSeconds) -> Option<u64> {
+    pub(crate) fn storage_time_if_clock_dependent(&self, stored: UnixSeconds) -> Option<u64> {
         self.engine.reads_clock().then_some(stored.0)
     }
 
@@ -99,7 +99,7 @@ impl AccessDecider<'_> {
     ) -> Option<BTreeSet<Obligation>> {
         let class = MarkingClass::from(marking);
         let obligations = self.decide_class_access(&class, self.output.surface(), &self.build_context(hub, stored)?)?;
-        keeps_times(&class, &obligations).then_some(obligations)
+        preserves_observation_times(&class, &obligations).then_some(obligations)
     }
 
     /// Like [`Self::decide_sighting_access`], but ignores PAP:AMBER. PAP limits the use of the value, so it is checked on the attribute, where
@@ -112,7 +112,7 @@ impl AccessDecider<'_> {
         let obligations = self
             .build_context(hub, stored)
             .and_then(|context| self.decide_class_access(&class, self.output.surface(), &context));
-        obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
+        obligations.is_some_and(|obligations| preserves_observation_times(&class, &obligations))
     }
 
     /// How widely other hubs have witnessed the object's log entry. Computed only if a policy rule needs it.

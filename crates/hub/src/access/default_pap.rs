@@ -36,7 +36,11 @@ impl DefaultPap {
     /// The replacement for PAP:AMBER in an object from a hub of this country.
     ///
     /// A marking does not say whether its PAP:AMBER was stated or assumed, so an object that states it anywhere gets no default.
-    pub(super) fn find_for_object(&self, summary: &CatalogSummary, country: impl FnOnce() -> String) -> Option<Pap> {
+    pub(super) fn find_pap_amber_replacement(
+        &self,
+        summary: &CatalogSummary,
+        country: impl FnOnce() -> String,
+    ) -> Option<Pap> {
         if self.0.is_empty() || summary.states_pap_amber {
             return None;
         }

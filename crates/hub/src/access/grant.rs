@@ -105,7 +105,7 @@ impl ReadGrant {
     pub fn digest(&self) -> u64 {
         let mut shown = codec::encode(&self.verdict);
         shown.extend(self.profile.redaction.into_iter().flat_map(u64::to_be_bytes));
-        shown.extend(self.narrowing_digest().into_iter().flatten());
+        shown.extend(self.victim_filter_digest().into_iter().flatten());
         let digest = domain::NATIVE.digest(&[&shown]);
         digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
@@ -117,8 +117,9 @@ impl ReadGrant {
         schema: &dyn Schema,
     ) -> Vec<ObjectUuid> {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
-        let is_timed: Vec<bool> =
-            classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
+        let is_timed: Vec<bool> = classes
+            .map(|(class, shown)| shown.as_ref().is_some_and(|all| preserves_observation_times(class, all)))
+            .collect();
         let Some(by_unit) = self.compute_unit_class_indexes(view, schema) else { return Vec::new() };
         let Some(is_field_visible) = self.build_field_filter(view, schema, &by_unit) else { return Vec::new() };
 
@@ -143,32 +144,33 @@ impl ReadGrant {
     pub(crate) fn keeps_all_times(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
         self.narrowing.is_none()
-            && classes.all(|(class, shown)| shown.as_ref().is_none_or(|all| keeps_times(class, all)))
+            && classes.all(|(class, shown)| shown.as_ref().is_none_or(|all| preserves_observation_times(class, all)))
     }
 
-    fn shows_red(&self, class: usize) -> bool {
+    fn shows_tlp_red_class(&self, class: usize) -> bool {
         self.profile.summary.classes.get(class).is_some_and(|class| class.tlp == Tlp::Red)
             && self.verdict.get(class).is_some_and(Option::is_some)
     }
 
     /// Whether what lists show of the object includes TLP:RED. Its title, creator and tags can be stricter than its top-level unit.
-    pub(super) fn shows_red_heading(&self) -> bool {
+    pub(super) fn shows_tlp_red_metadata(&self) -> bool {
         let summary = &self.profile.summary;
         let creators = summary.authorship.iter().flat_map(|authorship| authorship.creator_classes.iter().copied());
         let tags = summary.tags.iter().filter(|tag| tag.on_container).map(|tag| tag.class);
         let mut classes = [summary.container, summary.title_class].into_iter().chain(creators).chain(tags);
         // The summary of an earlier release does not say which units name the creator.
-        classes.any(|class| self.shows_red(class)) || summary.authorship.is_none() && self.strictest_tlp() == Tlp::Red
+        classes.any(|class| self.shows_tlp_red_class(class))
+            || summary.authorship.is_none() && self.strictest_tlp() == Tlp::Red
     }
 
     /// Whether a visible TLP:RED unit may have a tag besides its label.
     pub(super) fn may_show_red_tag(&self) -> bool {
         let summary = &self.profile.summary;
         let mut tags = summary.tags.iter().filter(|tag| !tag.name.eq_ignore_ascii_case("tlp:red"));
-        tags.any(|tag| self.shows_red(tag.class)) || summary.more_tags && self.strictest_tlp() == Tlp::Red
+        tags.any(|tag| self.shows_tlp_red_class(tag.class)) || summary.more_tags && self.strictest_tlp() == Tlp::Red
     }
 
-    pub(super) fn shows_unchanged(&self, class: usize) -> bool {
+    pub(super) fn shows_class_unredacted(&self, class: usize) -> bool {
         let is_narrowed =
             self.narrowing.is_some() && self.profile.summary.classes.get(class).is_some_and(may_identify_non_attacker);
         !is_narrowed && self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
@@ -177,17 +179,17 @@ impl ReadGrant {
     /// Whether units of a class are shown with the fields that name their creator.
     pub(super) fn shows_attribution(&self, class: usize) -> bool {
         let is_shown = self.verdict.get(class).is_some_and(Option::is_some) && !self.is_anonymous();
-        self.shows_unchanged(class)
+        self.shows_class_unredacted(class)
             || (is_shown && self.profile.summary.classes.get(class).is_some_and(|it| !may_identify_non_attacker(it)))
     }
 
     /// Returns a value memoised under any grant with the same visible content.
     pub(super) fn find_memo<T: Memo>(&self) -> Option<Arc<T>> {
-        self.profile.find_memo(&self.verdict, self.narrowing_digest())
+        self.profile.find_memo(&self.verdict, self.victim_filter_digest())
     }
 
     pub(super) fn add_memo(&self, memo: Arc<dyn Memo>) {
-        self.profile.add_memo((self.verdict.clone(), self.narrowing_digest()), memo);
+        self.profile.add_memo((self.verdict.clone(), self.victim_filter_digest()), memo);
     }
 
     /// Whether the visible parts may identify victims, and so need asset filtering. Always true for a victim notification.
@@ -260,7 +262,7 @@ impl ReadGrant {
         })
     }
 
-    pub(super) fn narrowing_digest(&self) -> Option<[u8; 32]> {
+    pub(super) fn victim_filter_digest(&self) -> Option<[u8; 32]> {
         self.narrowing.as_ref().map(|narrowing| narrowing.digest)
     }
 
@@ -284,7 +286,7 @@ fn shows_class(verdict: &ClassVerdicts, class: usize) -> bool {
 }
 
 /// Whether the redaction obligations preserve observation times, without which a sighting is useless.
-pub(super) fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
+pub(super) fn preserves_observation_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
     !obligations
         .iter()
         .any(|one| *one == Obligation::DropTimes || (may_identify_non_attacker(class) && one.forms().is_some()))

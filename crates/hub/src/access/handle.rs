@@ -6,7 +6,7 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::is_redacted_here;
+use crate::catalog::ownership::is_locally_redacted_copy;
 
 /// Identifies an object version for a [`Reader`](super::Reader). A handle does not imply permission to read the object.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ impl ObjectHandle {
 
     /// Distinguishes the redacted copies of one version. Each partial erasure creates a copy with a new data key.
     pub(super) fn redaction_id(&self) -> Option<u64> {
-        Some(self.record.as_deref().filter(|record| is_redacted_here(record))?.data_key?.0)
+        Some(self.record.as_deref().filter(|record| is_locally_redacted_copy(record))?.data_key?.0)
     }
 
     pub(super) fn is_draft(&self) -> bool {

@@ -75,14 +75,14 @@ impl Reader<'_> {
     /// Opens the visible part of a superseded version. Use it only for comparison with the current one, as the read is not logged.
     pub fn open_version_unlogged(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.decide_grant_uncached(handle)? else { return Ok(None) };
-        self.open_granted(handle, grant)
+        self.open_without_access_log(handle, grant)
     }
 
     /// Like [`Self::open_version_unlogged`], but may leave out the elements of a large version. Its own fields, title and tags are there.
     pub fn open_heading_unlogged(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.decide_grant_uncached(handle)? else { return Ok(None) };
-        match self.open_granted_beginning(handle, &grant)? {
-            None => self.open_granted(handle, grant),
+        match self.open_leading_units_unlogged(handle, &grant)? {
+            None => self.open_without_access_log(handle, grant),
             beginning => Ok(beginning),
         }
     }

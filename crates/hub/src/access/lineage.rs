@@ -74,7 +74,7 @@ impl Reader<'_> {
         let compared = inherited.compared.max(version.0);
         for later in self.list_decryptable_versions_after(&input.uuid, compared)? {
             let raised = RaisedParts::from_later_versions(catalog, &source, &(later..=later), self.access.log.now())?
-                .without_assumed();
+                .without_assumed_markings();
             inherited.classes.extend(raised.inherited_markings(author_tlp).map(codec::encode));
         }
         inherited.compared = compared.max(newest);
@@ -94,7 +94,7 @@ impl Reader<'_> {
 
     /// Whether an unpublished text about `input` may go to those who get `view` of its current version. The author saw the parts
     /// up to the label `author_tlp`, and the text inherits every restriction that a later version has put on one of them.
-    pub fn may_show_text_about(
+    pub fn may_disclose_derived_text(
         &self,
         input: &DerivationInput,
         author_tlp: Tlp,
@@ -113,7 +113,7 @@ impl Reader<'_> {
 
         let now = self.access.log.now();
         let inherited = self.collect_inherited_markings(&source, &current, author_tlp, stored_markings, now)?;
-        Ok(inherited.is_some_and(|markings| may_quote_all(view, &markings, now)))
+        Ok(inherited.is_some_and(|markings| view_permits_quoting_all_parts(view, &markings, now)))
     }
 
     /// Collects the handling rules that a text inherits from the object that it was written about. For example, an
@@ -188,7 +188,7 @@ impl Reader<'_> {
 }
 
 /// Whether, for each of `parts`, the readers of `view` already see a unit whose marking allows quoting such a part.
-fn may_quote_all(view: &VerifiedView, parts: &[MarkingClass], now: UnixSeconds) -> bool {
+fn view_permits_quoting_all_parts(view: &VerifiedView, parts: &[MarkingClass], now: UnixSeconds) -> bool {
     let visible = Vec::from_iter(BTreeSet::from_iter(view.units().markings()).into_iter().map(MarkingClass::from));
     parts.iter().all(|part| visible.iter().any(|class| may_quote(class, part, now)))
 }

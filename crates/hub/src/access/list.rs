@@ -49,7 +49,9 @@ impl<'a> Reader<'a> {
             // The index also matches hidden units and older versions, so confirm the match.
             let count = query.terms.len();
             if count > 0 {
-                let Some(view) = self.open_granted_matching(&handle, grant.clone(), &any_of)? else { return Ok(None) };
+                let Some(view) = self.open_matching_elements_unlogged(&handle, grant.clone(), &any_of)? else {
+                    return Ok(None);
+                };
                 if self.find_matching_value_indexes(&view, &matcher, count).len() != count {
                     return Ok(None);
                 }
@@ -82,9 +84,9 @@ impl<'a> Reader<'a> {
         grant: &'g ReadGrant,
     ) -> Result<ObjectDescription<'g>, StoreError> {
         let summary = &grant.profile.summary;
-        let title = grant.shows_unchanged(summary.title_class).then_some(summary.title.as_str());
-        let tags = summary.tags.iter().filter(|tag| tag.on_container && grant.shows_unchanged(tag.class));
-        self.log_read_if_red(grant.shows_red_heading(), handle)?;
+        let title = grant.shows_class_unredacted(summary.title_class).then_some(summary.title.as_str());
+        let tags = summary.tags.iter().filter(|tag| tag.on_container && grant.shows_class_unredacted(tag.class));
+        self.log_read_if_red(grant.shows_tlp_red_metadata(), handle)?;
         let creator = grant.shows_all_unchanged().then_some((summary.source_name.as_str(), summary.source.as_deref()));
         Ok(ObjectDescription { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
     }
@@ -113,7 +115,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
         self.access.catalog.find_matches_per_value(values, limit, CandidateOrder::Uuid, |records, matcher| {
-            let handles = self.select_covered_handles(records);
+            let handles = self.select_handles_in_reader_formats(records);
 
             let mut results = Vec::new();
             for (handle, opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
@@ -131,7 +133,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Handles for the records whose format this reader covers.
-    fn select_covered_handles(&self, records: Vec<ObjectRecord>) -> Vec<ObjectHandle> {
+    fn select_handles_in_reader_formats(&self, records: Vec<ObjectRecord>) -> Vec<ObjectHandle> {
         records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect()
     }
 
@@ -146,7 +148,7 @@ impl<'a> Reader<'a> {
             return Ok(opened);
         }
         let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
-        self.open_granted_matching(handle, grant, any_of)
+        self.open_matching_elements_unlogged(handle, grant, any_of)
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.

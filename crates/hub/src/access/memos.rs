@@ -40,7 +40,7 @@ impl Reader<'_> {
     }
 
     /// [`Self::derive_cached`] for a [draft](super::AccessService::draft_handle), whose whole view `load` supplies.
-    pub fn derive_from_draft<T: Memo>(
+    pub fn get_or_compute_draft_memo<T: Memo>(
         &self,
         handle: &ObjectHandle,
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
@@ -66,7 +66,7 @@ impl Reader<'_> {
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        self.log_read_if_red(grant.shows_red_heading(), handle)?;
+        self.log_read_if_red(grant.shows_tlp_red_metadata(), handle)?;
         if let Some(memo) = grant.find_memo() {
             return Ok(Some(memo));
         }

@@ -60,7 +60,7 @@ use cresset_provenance::StoreError;
 use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
-use crate::catalog::{SearchTerm, is_in_beginning};
+use crate::catalog::{SearchTerm, is_leading_or_metadata_unit};
 
 /// What a principal may see of an object, with all redaction obligations applied. Only a [`Reader`] makes one.
 pub struct AuthorisedView {
@@ -92,8 +92,8 @@ impl AuthorisedView {
     }
 
     /// Cuts the view down to its beginning.
-    pub(super) fn truncate_to_beginning(self, schema: &dyn Schema) -> Self {
-        let view = self.view.only(|position, unit, _| is_in_beginning(schema, position, unit));
+    pub(super) fn truncate_to_leading_units(self, schema: &dyn Schema) -> Self {
+        let view = self.view.only(|position, unit, _| is_leading_or_metadata_unit(schema, position, unit));
         Self { view, is_partial: true, ..self }
     }
 
@@ -145,7 +145,7 @@ impl Reader<'_> {
         any_of: &[SearchTerm],
     ) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
-        let Some(authorised) = self.open_granted_matching(handle, grant, any_of)? else { return Ok(None) };
+        let Some(authorised) = self.open_matching_elements_unlogged(handle, grant, any_of)? else { return Ok(None) };
 
         if authorised.is_partial {
             // That a value is absent says something about the units that were left out, too.
@@ -159,13 +159,13 @@ impl Reader<'_> {
     /// Like [`Self::open`], but bypasses the cache. For exports that read every object once.
     pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.decide_grant_uncached(handle)? else { return Ok(None) };
-        let Some(authorised) = self.open_granted(handle, grant)? else { return Ok(None) };
+        let Some(authorised) = self.open_without_access_log(handle, grant)? else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))
     }
 
     /// Opens a stored version without logging the read.
-    pub(super) fn open_granted(
+    pub(super) fn open_without_access_log(
         &self,
         handle: &ObjectHandle,
         grant: ReadGrant,
@@ -174,7 +174,7 @@ impl Reader<'_> {
     }
 
     /// [`Self::open_matching`] without logging the read.
-    pub(super) fn open_granted_matching(
+    pub(super) fn open_matching_elements_unlogged(
         &self,
         handle: &ObjectHandle,
         grant: ReadGrant,
@@ -182,8 +182,8 @@ impl Reader<'_> {
     ) -> Result<Option<AuthorisedView>, StoreError> {
         // The asset filter compares each text with the victims of all elements.
         let record = match handle.record.as_deref() {
-            Some(record) if grant.narrowing_digest().is_none() => record,
-            _ => return self.open_granted(handle, grant),
+            Some(record) if grant.victim_filter_digest().is_none() => record,
+            _ => return self.open_without_access_log(handle, grant),
         };
 
         let Some(part) = self.access.catalog.open_matching(record, any_of)? else { return Ok(None) };
@@ -193,9 +193,9 @@ impl Reader<'_> {
             .map(|authorised| AuthorisedView { is_partial, ..authorised }))
     }
 
-    /// Opens the [beginning](crate::catalog::Catalog::open_beginning) of a large version without logging the read. `None` if
+    /// Opens the [beginning](crate::catalog::Catalog::open_metadata_and_leading_units) of a large version without logging the read. `None` if
     /// anything is hidden, since the first stored units are then not the first visible ones.
-    pub(super) fn open_granted_beginning(
+    pub(super) fn open_leading_units_unlogged(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
@@ -205,7 +205,7 @@ impl Reader<'_> {
         }
 
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        let Some(view) = self.access.catalog.open_beginning(record)? else { return Ok(None) };
+        let Some(view) = self.access.catalog.open_metadata_and_leading_units(record)? else { return Ok(None) };
         Ok(self
             .redact_view_for_grant(handle, grant.clone(), view)
             .map(|authorised| AuthorisedView { is_partial: true, ..authorised }))

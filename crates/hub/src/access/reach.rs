@@ -36,7 +36,7 @@ impl AccessService {
     pub(super) fn load_recipients(&self, record: &ObjectRecord) -> Result<Option<Recipients>, StoreError> {
         let local = &self.log;
         if record.origin == local.me {
-            let hubs = load_release_table(&self.catalog, record)?.as_ref().map(recipients_of_all_open_classes);
+            let hubs = load_release_table(&self.catalog, record)?.as_ref().map(hubs_given_all_unrestricted_classes);
             return Ok(Some(Recipients::Hubs(hubs.unwrap_or_default())));
         }
 
@@ -80,7 +80,7 @@ impl Reader<'_> {
     }
 }
 
-fn recipients_of_all_open_classes(table: &ReleaseAudit) -> BTreeSet<HubId> {
+fn hubs_given_all_unrestricted_classes(table: &ReleaseAudit) -> BTreeSet<HubId> {
     let open =
         Vec::from_iter((0_u32..).zip(&table.classes).filter(|(_, class)| is_open_to_all_hubs(class)).map(|(at, _)| at));
     let mut groups = table.groups_of_recipients();

@@ -173,7 +173,7 @@ impl Reader<'_> {
     }
 
     /// Writes what the principal did to the access log, under its pseudonym.
-    pub fn record_access(&self, action: AccessAction, object: &ObjectUuid) -> Result<(), StoreError> {
+    pub fn write_access_log_entry(&self, action: AccessAction, object: &ObjectUuid) -> Result<(), StoreError> {
         let record = AccessRecord {
             action: action.name().to_owned(),
             object: object.hyphenated(),
@@ -195,6 +195,6 @@ impl Reader<'_> {
     }
 
     pub(super) fn log_read_if_red(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
-        if is_red { self.record_access(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
+        if is_red { self.write_access_log_entry(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
     }
 }

@@ -103,7 +103,10 @@ impl AccessService {
     pub fn load_anchoring_summary(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         let ObjectRef { log, index, .. } = &handle.object;
         let log = LogConfirmations::load(&self.log.store, &self.log.membership.snapshot(), log)?;
-        Ok(AnchoringSummary { level: log.client_level(*index), confirmed_by: log.confirming_states(*index).count() })
+        Ok(AnchoringSummary {
+            level: log.client_facing_anchoring_level(*index),
+            confirmed_by: log.countries_confirming_leaf(*index).count(),
+        })
     }
 
     /// The handle of a document that is not published yet, so that it is read as if this hub had published it at `since`. `number` must
@@ -225,7 +228,8 @@ impl AccessService {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
             country.map(|country| country.to_string()).unwrap_or_default()
         };
-        let default_pap = if handle.is_draft() { None } else { self.default_pap.find_for_object(&summary, country) };
+        let default_pap =
+            if handle.is_draft() { None } else { self.default_pap.find_pap_amber_replacement(&summary, country) };
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
         Ok(Arc::new(ObjectProfile::new(handle, summary, kind, default_pap, imported_from)))
     }

@@ -14,7 +14,9 @@ use super::handle::ObjectHandle;
 use super::list::VisibleObject;
 use super::open::AuthorisedView;
 use super::reader::{Reader, ScanStep};
-use crate::catalog::{BEGINNING_UNITS, SearchTerm, TermMatcher, TimePosition, TimelineQuery, is_in_beginning};
+use crate::catalog::{
+    BEGINNING_UNITS, SearchTerm, TermMatcher, TimePosition, TimelineQuery, is_leading_or_metadata_unit,
+};
 
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 128;
@@ -53,7 +55,7 @@ impl<'q> TimelineSearch<'q> {
     }
 
     /// Whether the beginning of an object is enough. Not for STIX: only the whole bundle tells if it is a catalogue.
-    fn accepts_beginning_of(&self, handle: &ObjectHandle) -> bool {
+    fn may_search_leading_units_only(&self, handle: &ObjectHandle) -> bool {
         self.tries_beginning && handle.media_type() != Some(STIX_MEDIA_TYPE)
     }
 }
@@ -221,7 +223,7 @@ impl Reader<'_> {
             None => self.open_smallest_matching_part(search, handle, grant)?,
             opened => opened,
         };
-        Ok(opened.map(|authorised| self.truncate_if_beginning_matches(search, authorised)))
+        Ok(opened.map(|authorised| self.truncate_if_leading_units_match(search, authorised)))
     }
 
     /// Opens only the beginning of an object if that is enough to match, and otherwise all that the search needs.
@@ -231,9 +233,9 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        if search.accepts_beginning_of(handle)
-            && let Some(beginning) = self.open_granted_beginning(handle, grant)?
-            && self.has_terms_in_beginning(search, &beginning)
+        if search.may_search_leading_units_only(handle)
+            && let Some(beginning) = self.open_leading_units_unlogged(handle, grant)?
+            && self.leading_units_match_all_terms(search, &beginning)
         {
             return Ok(Some(beginning));
         }
@@ -242,14 +244,18 @@ impl Reader<'_> {
 
     /// Cuts a long view as if only its beginning had been opened. Otherwise differences in ranks and snippets would
     /// tell the reader whether anything is hidden.
-    fn truncate_if_beginning_matches(&self, search: &TimelineSearch<'_>, authorised: AuthorisedView) -> AuthorisedView {
+    fn truncate_if_leading_units_match(
+        &self,
+        search: &TimelineSearch<'_>,
+        authorised: AuthorisedView,
+    ) -> AuthorisedView {
         let is_long = authorised.view().units().len() > BEGINNING_UNITS;
-        if search.accepts_beginning_of(authorised.handle())
+        if search.may_search_leading_units_only(authorised.handle())
             && is_long
-            && self.has_terms_in_beginning(search, &authorised)
+            && self.leading_units_match_all_terms(search, &authorised)
         {
             let schema = self.access.schema_of(authorised.view());
-            return authorised.truncate_to_beginning(schema);
+            return authorised.truncate_to_leading_units(schema);
         }
         authorised
     }
@@ -264,9 +270,9 @@ impl Reader<'_> {
         let needs_whole =
             search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all_unchanged());
         if needs_whole {
-            self.open_granted(handle, grant.clone())
+            self.open_without_access_log(handle, grant.clone())
         } else {
-            self.open_granted_matching(handle, grant.clone(), &search.any_of)
+            self.open_matching_elements_unlogged(handle, grant.clone(), &search.any_of)
         }
     }
 
@@ -283,10 +289,10 @@ impl Reader<'_> {
     }
 
     /// Whether the beginning of a view matches every group of terms.
-    fn has_terms_in_beginning(&self, search: &TimelineSearch<'_>, authorised: &AuthorisedView) -> bool {
+    fn leading_units_match_all_terms(&self, search: &TimelineSearch<'_>, authorised: &AuthorisedView) -> bool {
         let schema = self.access.schema_of(authorised.view());
         let units = authorised.view().units().iter().enumerate();
-        let beginning = units.filter(|(position, unit)| is_in_beginning(schema, *position, unit));
+        let beginning = units.filter(|(position, unit)| is_leading_or_metadata_unit(schema, *position, unit));
         let matched = BTreeSet::from_iter(beginning.flat_map(|(_, unit)| search.matcher.match_unit(schema, &unit)));
         matched.len() == search.group_count
     }

@@ -47,7 +47,7 @@ impl ReadGrant {
     /// The dates in the units that are shown unchanged, from the summary.
     pub(super) fn merge_unredacted_dates(&self) -> StatedDates {
         let dates = self.profile.summary.authorship.iter().flat_map(|authorship| &authorship.dates);
-        let shown = dates.filter(|(class, _)| self.shows_unchanged(*class));
+        let shown = dates.filter(|(class, _)| self.shows_class_unredacted(*class));
         shown.map(|(_, dates)| *dates).fold(StatedDates::default(), StatedDates::merge)
     }
 
@@ -55,7 +55,9 @@ impl ReadGrant {
     fn visible_dates_from_summary(&self) -> Option<StatedDates> {
         let is_hidden = |class: usize| self.verdict.get(class).is_none_or(Option::is_none);
         let mut classes = self.profile.summary.authorship.as_ref()?.dates.iter().map(|(class, _)| *class);
-        classes.all(|class| is_hidden(class) || self.shows_unchanged(class)).then(|| self.merge_unredacted_dates())
+        classes
+            .all(|class| is_hidden(class) || self.shows_class_unredacted(class))
+            .then(|| self.merge_unredacted_dates())
     }
 }
 
@@ -80,7 +82,7 @@ impl Reader<'_> {
             dates
         } else if let Some(cached) = grant.find_memo::<StatedDates>() {
             *cached
-        } else if let Some(authorised) = self.open_granted(handle, grant.clone())? {
+        } else if let Some(authorised) = self.open_without_access_log(handle, grant.clone())? {
             let view = authorised.view();
             *self.memoise(grant, || StatedDates::of(self.access.schema_of(view), view.units()))
         } else {

@@ -57,11 +57,11 @@ fn extract_public_sites_text(view: &VerifiedView) -> Option<String> {
     container.attributes.iter().find(is_sites).and_then(fields::text).map(String::from)
 }
 
-pub(crate) fn new_uuid() -> ObjectUuid {
-    uuid_with_prefix(uuid::Uuid::new_v4().into_bytes())
+pub(crate) fn generate_declaration_uuid() -> ObjectUuid {
+    apply_declaration_uuid_prefix(uuid::Uuid::new_v4().into_bytes())
 }
 
-fn uuid_with_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
+fn apply_declaration_uuid_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
     bytes.iter_mut().zip(UUID_PREFIX).for_each(|(byte, prefix)| *byte = prefix);
     ObjectUuid(bytes)
 }
@@ -114,7 +114,7 @@ fn find_newest_record_per_hub(
 ) -> Result<BTreeMap<HubId, ObjectRecord>, StoreError> {
     let query = CatalogQuery {
         format: Some(SIGHTINGS_MEDIA_TYPE.to_owned()),
-        uuids: uuid_with_prefix([0; 16])..=uuid_with_prefix([u8::MAX; 16]),
+        uuids: apply_declaration_uuid_prefix([0; 16])..=apply_declaration_uuid_prefix([u8::MAX; 16]),
         ..CatalogQuery::default()
     };
 

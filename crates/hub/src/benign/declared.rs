@@ -89,7 +89,7 @@ impl BenignValueService {
     pub fn list_declared_sites(&self) -> Vec<HubSites> {
         let declarations = self.declarations.read().clone();
         let stored = self.stored.read().clone();
-        self.evaluate_declarations(&self.log.membership.snapshot(), &declarations, &stored.entries)
+        self.compute_declared_site_statuses(&self.log.membership.snapshot(), &declarations, &stored.entries)
     }
 
     /// Refuses some sites of a hub, or all if `sites` is empty. It blocks.
@@ -132,7 +132,7 @@ impl BenignValueService {
     }
 
     /// Computes the status of all declared sites. The guard and the operators' listing both use it, so they cannot differ.
-    pub(super) fn evaluate_declarations(
+    pub(super) fn compute_declared_site_statuses(
         &self,
         membership: &MembershipSnapshot,
         declarations: &SiteDeclarations,
@@ -167,7 +167,7 @@ impl HubSites {
         };
 
         let sites = declaration.map(|declaration| declaration.sites.as_slice()).unwrap_or_default();
-        let (guarded, not_guarded) = partition_sites(sites, status, &refusals);
+        let (guarded, not_guarded) = partition_sites_by_acceptance(sites, status, &refusals);
 
         Self {
             country: hub.country.to_string(),
@@ -184,7 +184,7 @@ impl HubSites {
 }
 
 /// Splits declared sites into those that stay out of block lists, and the others.
-fn partition_sites(
+fn partition_sites_by_acceptance(
     sites: &[Observable],
     status: DeclarationStatus,
     refusals: &[SiteRefusal],

@@ -111,7 +111,7 @@ impl BenignValueService {
         // The lock is held throughout, so concurrent callers wait for one rebuild instead of each doing their own.
         let mut cache = self.cached_guard.lock();
         let now = self.log.now().0;
-        let inputs = self.read_guard_inputs();
+        let inputs = self.snapshot_allowlist_inputs();
 
         // Reuse the cached guard unless it has expired or an input has changed.
         if let Some(cached) = cache.as_ref()
@@ -125,7 +125,7 @@ impl BenignValueService {
         // lists is handed over for reuse.
         let previous_lists = cache.take().map(|outdated| outdated.lists);
         let lists = self.index_warning_lists(&inputs.stored, previous_lists, now);
-        let values = self.collect_local_values(&inputs, now);
+        let values = self.collect_local_allowlist_values(&inputs, now);
         let guard = Arc::new(Guard::new(lists.clone(), &values));
 
         // Cache it until the next entry expires.
@@ -137,7 +137,7 @@ impl BenignValueService {
     }
 
     /// Takes the current inputs, with one lock at a time.
-    fn read_guard_inputs(&self) -> GuardInputs {
+    fn snapshot_allowlist_inputs(&self) -> GuardInputs {
         let membership = self.log.membership.snapshot();
         let stored = self.stored.read().clone();
         let constituents = (*self.constituents.read())();
@@ -146,7 +146,7 @@ impl BenignValueService {
     }
 
     /// Collects the names of hubs and constituents, the operators' entries and the declared sites.
-    fn collect_local_values(&self, inputs: &GuardInputs, now: u64) -> LocalValues {
+    fn collect_local_allowlist_values(&self, inputs: &GuardInputs, now: u64) -> LocalValues {
         let GuardInputs { membership, stored, constituents, declarations } = inputs;
 
         let mut values = LocalValues::default();
@@ -154,7 +154,7 @@ impl BenignValueService {
         values.constituents.extend(constituents.iter().filter_map(|name| extract_domain(name)));
         values.benign.extend(stored.values_in_force(BenignEntryKind::Benign, now));
         values.allowed.extend(stored.values_in_force(BenignEntryKind::Allowed, now));
-        for hub in self.evaluate_declarations(membership, declarations, &stored.entries) {
+        for hub in self.compute_declared_site_statuses(membership, declarations, &stored.entries) {
             values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
         }
         values
@@ -275,7 +275,7 @@ impl BenignValueService {
         stored.entries.retain(|entry| entry.is_in_force(now));
 
         change(&mut stored)?;
-        stored.save_and_prune_lists(&self.log.store, file)?;
+        stored.save_entries_and_prune_lists(&self.log.store, file)?;
         *self.stored.write() = Arc::new(stored);
         Ok(())
     }

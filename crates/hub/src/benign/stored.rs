@@ -99,7 +99,7 @@ impl StoredBenignEntries {
     /// Saves the operators' allowlist entries, and deletes the imported lists that no entry names any more, all in
     /// one atomic write. `file` is the SHA-256 digest and JSON of a newly imported list. Fails without writing if
     /// the lists would be too large.
-    pub(super) fn save_and_prune_lists(
+    pub(super) fn save_entries_and_prune_lists(
         &mut self,
         store: &Store,
         file: Option<(String, Vec<u8>)>,

@@ -24,7 +24,9 @@ impl Catalog {
             .rev()
             .skip_while(|other| other.object.version >= record.object.version)
         {
-            if earlier.standing == ObjectStatus::Withdrawn || !self.only_drops_values(earlier.object, later)? {
+            if earlier.standing == ObjectStatus::Withdrawn
+                || !self.later_version_only_removes_values(earlier.object, later)?
+            {
                 break;
             }
             later = earlier.object;
@@ -32,7 +34,7 @@ impl Catalog {
         Ok(later.version)
     }
 
-    fn only_drops_values(&self, earlier: ObjectRef, later: ObjectRef) -> Result<bool, StoreError> {
+    fn later_version_only_removes_values(&self, earlier: ObjectRef, later: ObjectRef) -> Result<bool, StoreError> {
         if let Some(known) = self.only_removals.get(&(earlier, later)) {
             return Ok(known);
         }

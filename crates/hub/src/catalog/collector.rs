@@ -44,7 +44,7 @@ impl<'a> TermCollector<'a> {
     ) -> Self {
         entry.add_common(hasher.hash_origin(&identity.origin));
         entry.add_common(hasher.hash_format(identity.format));
-        entry.add(hasher.hash_element(&identity.uuid.0));
+        entry.add(hasher.hash_element_uuid(&identity.uuid.0));
         let words = WordCollector::new(hasher, schema);
         Self { hasher, schema, entry, words, types: BTreeSet::new(), tlps: BTreeSet::new(), months: BTreeSet::new() }
     }
@@ -53,8 +53,8 @@ impl<'a> TermCollector<'a> {
     /// values.
     pub(super) fn add_unit(&mut self, unit: &Unit) {
         self.entry.begin_unit();
-        if is_heading_in_list_member(self.schema, unit) {
-            self.entry.add_common(self.hasher.heading_term());
+        if is_object_metadata_inside_element(self.schema, unit) {
+            self.entry.add_common(self.hasher.object_metadata_index_term());
         }
         self.words.add_unit(unit, &mut self.entry);
         self.add_month_and_tlp(unit);
@@ -99,7 +99,7 @@ impl<'a> TermCollector<'a> {
             self.types.insert(unit.type_name.clone());
         }
         if let Some(uuid) = &unit.uuid {
-            entry.add(hasher.hash_element(&uuid.0));
+            entry.add(hasher.hash_element_uuid(&uuid.0));
         }
     }
 
@@ -111,7 +111,7 @@ impl<'a> TermCollector<'a> {
         let non_ascii = values_in(*schema, unit).filter(|value| !value.is_ascii());
         let lower_case = non_ascii.flat_map(|value| readings(&value.to_lowercase()));
         for observable in of_unit_in(*schema, unit).into_iter().chain(lower_case).chain(mentioned_in(*schema, unit)) {
-            entry.add(hasher.hash_key(&observable.index_key()));
+            entry.add(hasher.hash_observable_index_key(&observable.index_key()));
         }
     }
 
@@ -121,7 +121,7 @@ impl<'a> TermCollector<'a> {
 }
 
 /// Whether a unit belongs to a list member, and yet has the title, the creator or a tag of the whole object.
-pub(super) fn is_heading_in_list_member(schema: &dyn Schema, unit: &Unit) -> bool {
+pub(super) fn is_object_metadata_inside_element(schema: &dyn Schema, unit: &Unit) -> bool {
     let roles = FieldRoles::TITLE | FieldRoles::OBJECT_LABEL | FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID;
     matches!(unit.kind, UnitKind::Tag | UnitKind::Other)
         && element_path(unit).is_some()

@@ -34,7 +34,8 @@ impl DraftProfile {
         restricted.sort_unstable();
         let settings = format!("{} {DETECTORS_VERSION} {:?}", env!("CARGO_PKG_VERSION"), detectors.internal);
         let container = summary.classes.get(summary.container);
-        let encoded = codec::encode(&(settings, summary.kind, container, with_default_role(marking), restricted));
+        let encoded =
+            codec::encode(&(settings, summary.kind, container, apply_default_attacker_role(marking), restricted));
         Self {
             classes: summary.classes.into_iter().collect(),
             restrictions: domain::NATIVE.digest(&[encoded.as_slice()]),
@@ -43,7 +44,7 @@ impl DraftProfile {
 
     /// The markings that restrict nothing in an object with this marking: its own, and that of an attacker's identifier.
     pub fn unrestricted_markings(object: &Marking) -> [Marking; 2] {
-        [object.clone(), with_default_role(object)]
+        [object.clone(), apply_default_attacker_role(object)]
     }
 
     /// Adds the classes of a part, which may have new units. `None` if its restrictions differ, so that the whole must be marked.
@@ -54,7 +55,7 @@ impl DraftProfile {
 }
 
 /// States the role that a marking without one implies.
-fn with_default_role(marking: &Marking) -> Marking {
+fn apply_default_attacker_role(marking: &Marking) -> Marking {
     let identifier_role = Some(IdentifierRole::Attacker);
     let role = Marking::stated(HandlingRules { identifier_role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
     role.map_or_else(|_| marking.clone(), |role| marking.merge(&role))

@@ -28,15 +28,15 @@ impl Catalog {
 
     /// The newest edition that was destroyed as outdated. The records of such editions look withdrawn, but nobody withdrew them.
     pub(crate) fn last_pruned_version(&self, feed: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
-        Ok(self.store.cursors.number(&pruned_key(feed))?.map(ObjectVersion))
+        Ok(self.store.cursors.number(&pruned_version_row_key(feed))?.map(ObjectVersion))
     }
 
     pub(crate) fn record_pruned_version(&self, feed: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
         let newest = self.last_pruned_version(feed)?.map_or(version, |last| last.max(version));
-        self.store.cursors.set_cursor(&pruned_key(feed), &newest.0.to_be_bytes())
+        self.store.cursors.set_cursor(&pruned_version_row_key(feed), &newest.0.to_be_bytes())
     }
 }
 
-fn pruned_key(feed: &ObjectUuid) -> String {
+fn pruned_version_row_key(feed: &ObjectUuid) -> String {
     format!("retention/pruned/{}", feed.hyphenated())
 }

@@ -108,7 +108,7 @@ impl<'t> TermMatcher<'t> {
         }
 
         // Terms without a lookup table are tested one by one.
-        let mut numbers = self.match_other_terms(schema, unit, &observables);
+        let mut numbers = self.match_terms_without_lookup_table(schema, unit, &observables);
 
         // Then the values, tags, phrases and topics, each only if the search has any.
         numbers.append(&mut self.match_observables(observables));
@@ -126,7 +126,12 @@ impl<'t> TermMatcher<'t> {
     }
 
     /// The indexes of the search values without a lookup table that a unit has.
-    fn match_other_terms(&self, schema: &dyn Schema, unit: &Unit, observables: &[Observable]) -> BTreeSet<usize> {
+    fn match_terms_without_lookup_table(
+        &self,
+        schema: &dyn Schema,
+        unit: &Unit,
+        observables: &[Observable],
+    ) -> BTreeSet<usize> {
         let matching = self.others.iter().filter(|(_, term)| unit_has_term(schema, unit, observables, term));
         matching.map(|(number, _)| *number).collect()
     }
@@ -238,7 +243,7 @@ impl<T> SearchProgress<T> {
     }
 
     /// Resets the counts for a new scan, and returns the terms of the open values.
-    fn reset_and_list_open_terms(&mut self, values: &[Vec<SearchTerm>]) -> Vec<SearchTerm> {
+    fn reset_and_list_unfinished_terms(&mut self, values: &[Vec<SearchTerm>]) -> Vec<SearchTerm> {
         self.values_in_scan = self.open_values;
         self.wasted_reads = 0;
 
@@ -276,14 +281,14 @@ impl Catalog {
             // When too many reads are wasted on finished values, continue from the same place with only the
             // unfinished ones.
             if progress.should_restart_scan() {
-                let open_terms = progress.reset_and_list_open_terms(values);
+                let open_terms = progress.reset_and_list_unfinished_terms(values);
                 records = self.scan_for_any_term(open_terms, order, progress.last_key)?;
             }
         }
         Ok(progress.found)
     }
 
-    /// The objects that may have any of the terms, and that follow the one with this [`sort_key`].
+    /// The objects that may have any of the terms, and that follow the one with this [`newest_first_sort_key`].
     fn scan_for_any_term(
         &self,
         terms: Vec<SearchTerm>,
@@ -303,7 +308,7 @@ impl Catalog {
         query.uuids = last_uuid.unwrap_or(*query.uuids.start())..=*query.uuids.end();
         Box::new(self.scan(&query).filter_map(move |result| match result {
             Ok(record) if Some(record.object.uuid) == last_uuid => None,
-            Ok(record) => Some(Ok((sort_key(&record), record))),
+            Ok(record) => Some(Ok((newest_first_sort_key(&record), record))),
             Err(error) => Some(Err(error)),
         }))
     }
@@ -312,7 +317,7 @@ impl Catalog {
     fn scan_newest_first(&self, query: &Query, after: Option<SortKey>) -> Result<SortedRecords<'_>, StoreError> {
         let mut keys = Vec::new();
         for record in self.scan(query) {
-            keys.push(sort_key(&record?));
+            keys.push(newest_first_sort_key(&record?));
         }
         keys.retain(|key| Some(*key) > after);
         keys.sort_unstable();
@@ -326,6 +331,6 @@ impl Catalog {
     }
 }
 
-fn sort_key(record: &ObjectRecord) -> SortKey {
+fn newest_first_sort_key(record: &ObjectRecord) -> SortKey {
     (Reverse(record.stored.0), record.object.uuid)
 }

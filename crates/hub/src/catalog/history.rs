@@ -17,14 +17,16 @@ use minicbor::{Decode, Encode};
 const RECEIVED: &str = "history/received/";
 
 /// The idempotency key of a local copy's history release with this number, counted from 0.
-pub(crate) fn release_key(copy: &ObjectRef, number: usize) -> PublishKey {
+pub(crate) fn history_release_idempotency_key(copy: &ObjectRef, number: usize) -> PublishKey {
     PublishKey(domain::NATIVE.digest(&[b"history", &codec::encode(&(copy, number as u64))]))
 }
 
 /// A local copy's record once for each of its history releases, pointing at that RELEASE leaf. No content is stored there.
 pub(crate) fn load_history_releases(store: &Store, copy: &ObjectRecord) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut releases = Vec::new();
-    while let Some((log, index)) = store.published_leaf(&release_key(&copy.object, releases.len()))? {
+    while let Some((log, index)) =
+        store.published_leaf(&history_release_idempotency_key(&copy.object, releases.len()))?
+    {
         releases.push(ObjectRecord { object: ObjectRef { log, index, ..copy.object }, header: None, ..copy.clone() });
     }
     Ok(releases)
@@ -57,7 +59,7 @@ pub(crate) fn load_received_history(store: &Store, origin: &HubId) -> Result<Opt
 }
 
 /// Counts objects that have arrived as history. `arrivals` has the times of their first release, by origin.
-pub(crate) fn record_arrivals(
+pub(crate) fn update_received_history_totals(
     store: &Store,
     arrivals: BTreeMap<HubId, Vec<UnixSeconds>>,
     now: UnixSeconds,

@@ -71,7 +71,7 @@ impl Catalog {
             summary.as_ref().map_or_else(|| extract_short_title(schema, units), |summary| summary.title.clone());
 
         let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
-        let graph = self.add_links(identity, units, &mut entry)?;
+        let graph = self.index_stix_links(identity, units, &mut entry)?;
         let mut terms = TermCollector::new(self.hasher()?, schema, identity, entry);
         units.iter().for_each(|unit| terms.add_unit(&unit));
         Ok(ObjectIndexData { title, summary, entry: terms.finish(), graph })
@@ -106,7 +106,7 @@ impl Catalog {
     }
 
     /// Indexes all objects that are unindexed or missing from the word index. If interrupted, it resumes at the next start.
-    pub async fn index_remaining(self: Arc<Self>) {
+    pub async fn backfill_search_indexes(self: Arc<Self>) {
         if let Err(error) = self.backfill_word_index().await {
             tracing::error!(%error, "indexing words failed: searches by words stay slow until the next start");
         }
@@ -150,14 +150,14 @@ impl Catalog {
     /// Indexes the versions of one object, and yields after each so that shutdown can cancel the task.
     async fn index_versions(&self, uuid: &ObjectUuid) -> Result<(), StoreError> {
         for record in self.store.catalog.object_records(uuid)? {
-            cresset_tasks::block_in_place(|| self.index_if_needed(&record))?;
+            cresset_tasks::block_in_place(|| self.index_version_if_unindexed(&record))?;
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
     /// Indexes a version if needed. An unreadable one stays unindexed, because its key or content may be restored later.
-    fn index_if_needed(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    fn index_version_if_unindexed(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let Some(details) = self.store.catalog.details(record)? else { return Ok(()) };
         if details.summary().is_some() && !self.store.catalog.is_unindexed(&record.object)? {
             return Ok(());

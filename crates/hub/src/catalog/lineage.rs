@@ -118,7 +118,7 @@ pub(crate) fn load_sources(
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
-    load_decoded_row(store, &sources_key(uuid, version))
+    load_decoded_row(store, &lineage_sources_row_key(uuid, version))
 }
 
 /// The default sources of a version: those already recorded for it, or else those of the latest earlier derived version.
@@ -147,7 +147,7 @@ pub(crate) fn store_sources(
         return Ok(());
     }
 
-    let mut rows = vec![(sources_key(&uuid, version), Some(codec::encode(&all)))];
+    let mut rows = vec![(lineage_sources_row_key(&uuid, version), Some(codec::encode(&all)))];
     for &source in before.unwrap_or_default().difference(&all) {
         rows.push((DerivedVersion { uuid, version, source }.row_key(), None));
     }
@@ -186,7 +186,7 @@ pub(crate) fn was_withdrawn(store: &Store, record: &ObjectRecord) -> Result<bool
         || store.cursors.cursor(&case)?.is_some())
 }
 
-fn sources_key(uuid: &ObjectUuid, version: ObjectVersion) -> String {
+fn lineage_sources_row_key(uuid: &ObjectUuid, version: ObjectVersion) -> String {
     format!("{SOURCES}{uuid}/{:020}", version.0)
 }
 

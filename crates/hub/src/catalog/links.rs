@@ -19,7 +19,7 @@ const FEW: usize = 16;
 
 impl Catalog {
     /// Adds a document's links to `entry`. For a local document, returns its graph for [`Catalog::take_cached_graph`].
-    pub(super) fn add_links(
+    pub(super) fn index_stix_links(
         &self,
         identity: ObjectIdentity<'_>,
         units: &Units,

@@ -64,7 +64,7 @@ pub(crate) use indexing::ObjectIndexData;
 pub(crate) use origins::OriginVerificationError;
 pub use origins::TransferOrigin;
 pub use partial::PartialView;
-pub(crate) use partial::{BEGINNING_UNITS, is_in_beginning};
+pub(crate) use partial::{BEGINNING_UNITS, is_leading_or_metadata_unit};
 pub(crate) use partner_rosters::VERSION_STEP;
 pub use summary::{
     Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title,

@@ -48,7 +48,7 @@ pub fn load_own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<Obj
 }
 
 /// Whether this hub erased a data subject's value from a received copy, which then no longer matches any envelope.
-pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
+pub(crate) fn is_locally_redacted_copy(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Admitted && record.header.is_none()
 }
 

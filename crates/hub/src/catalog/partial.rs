@@ -10,18 +10,18 @@ use cresset_provenance::StoreError;
 use cresset_provenance::chunks::element_path;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::collector::is_heading_in_list_member;
+use super::collector::is_object_metadata_inside_element;
 use super::{Catalog, SearchTerm};
 
 /// The beginning of a view is this many units, and the object's own fields, title, creator and tags.
 pub(crate) const BEGINNING_UNITS: usize = 256;
 
 /// Whether the unit at a position of a view belongs to its beginning.
-pub(crate) fn is_in_beginning(schema: &dyn Schema, position: usize, unit: &Unit) -> bool {
+pub(crate) fn is_leading_or_metadata_unit(schema: &dyn Schema, position: usize, unit: &Unit) -> bool {
     position < BEGINNING_UNITS
         || unit.kind == UnitKind::Container
         || element_path(unit).is_none()
-        || is_heading_in_list_member(schema, unit)
+        || is_object_metadata_inside_element(schema, unit)
 }
 
 /// Some or all units of a stored version, without any policy applied.
@@ -59,9 +59,9 @@ impl Catalog {
 
     /// Opens at least the object's own fields, title, creator and tags, and its first units. `None` if the version can only be
     /// opened whole.
-    pub fn open_beginning(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, StoreError> {
+    pub fn open_metadata_and_leading_units(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, StoreError> {
         let open = || {
-            let heading = [self.hasher()?.heading_term()];
+            let heading = [self.hasher()?.object_metadata_index_term()];
             let Some(mut positions) = self.store.catalog.units_with(record, &heading)? else { return Ok(None) };
             positions.extend(0..BEGINNING_UNITS);
             Ok(self.open_chunks_containing(record, &positions)?.map(|(view, _)| view))
@@ -82,7 +82,7 @@ impl Catalog {
 
         let hasher = self.hasher()?;
         let mut terms = hasher.hash_alternatives(any_of).concat();
-        terms.push(hasher.heading_term());
+        terms.push(hasher.object_metadata_index_term());
         let Some(matches) = self.store.catalog.units_with(record, &terms)? else { return Ok(None) };
         Ok(self
             .open_chunks_containing(record, &matches)?

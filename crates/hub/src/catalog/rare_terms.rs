@@ -20,7 +20,7 @@ impl Catalog {
         let mut results = self.store.catalog.few_candidates(&groups.concat(), limit)?.into_iter();
         let mut candidates = Vec::new();
         for hashes in &groups {
-            candidates.push(merge_if_all_rare(results.by_ref().take(hashes.len()).collect()));
+            candidates.push(concat_candidate_lists_if_complete(results.by_ref().take(hashes.len()).collect()));
         }
         Ok(candidates)
     }
@@ -41,7 +41,7 @@ impl Catalog {
 }
 
 /// Joins the candidates for the hashes of one term. `None` if it has no hash, or any hash has too many objects.
-fn merge_if_all_rare(per_hash: Vec<Option<Vec<ObjectUuid>>>) -> Option<Vec<ObjectUuid>> {
+fn concat_candidate_lists_if_complete(per_hash: Vec<Option<Vec<ObjectUuid>>>) -> Option<Vec<ObjectUuid>> {
     if per_hash.is_empty() {
         return None;
     }

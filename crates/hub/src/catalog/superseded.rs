@@ -186,7 +186,7 @@ impl SupersededScope {
     }
 
     /// Whether a version may need leaves under this scope that it did not need under `other`.
-    pub(crate) fn may_need_more_leaves(&self, other: &Self, version: ObjectVersion) -> bool {
+    pub(crate) fn supersedes_version_more_widely(&self, other: &Self, version: ObjectVersion) -> bool {
         let adds_unshared = self.unshared >= Some(version) && other.unshared < Some(version);
         let adds_direct =
             !self.hubs_where_direct_superseded(version).is_subset(&other.hubs_where_direct_superseded(version));

@@ -98,14 +98,14 @@ impl IndexHasher<'_> {
             }
             SearchTerm::Tag(name) => vec![self.hash_name(TAG, name)],
             SearchTerm::Type(name) => vec![self.hash_name(TYPE, name)],
-            SearchTerm::Element(uuid) => vec![self.hash_element(&uuid.0)],
-            SearchTerm::ElementPrefix(prefix) => vec![self.hash_element(prefix)],
+            SearchTerm::Element(uuid) => vec![self.hash_element_uuid(&uuid.0)],
+            SearchTerm::ElementPrefix(prefix) => vec![self.hash_element_uuid(prefix)],
             SearchTerm::Tlp(tlp) => vec![self.hash_tlp(*tlp)],
         }]
     }
 
     /// The term of the units in a list that describe the object as a whole, such as the title of a STIX report.
-    pub(super) fn heading_term(self) -> Hashed {
+    pub(super) fn object_metadata_index_term(self) -> Hashed {
         self.0.term(HEADING, &[])
     }
 
@@ -146,10 +146,10 @@ impl IndexHasher<'_> {
     fn hash_distinct_keys(self, mut keys: Vec<IndexKey>) -> Vec<Hashed> {
         keys.sort_unstable();
         keys.dedup();
-        keys.iter().map(|key| self.hash_key(key)).collect()
+        keys.iter().map(|key| self.hash_observable_index_key(key)).collect()
     }
 
-    pub(super) fn hash_key(self, key: &IndexKey) -> Hashed {
+    pub(super) fn hash_observable_index_key(self, key: &IndexKey) -> Hashed {
         let levels: Vec<_> = key.levels.iter().map(|(bytes, width)| (bytes.as_slice(), *width)).collect();
         self.0.nested(key.kind as u8, &levels)
     }
@@ -163,7 +163,7 @@ impl IndexHasher<'_> {
     }
 
     /// Hashes a whole UUID or a UUID prefix.
-    pub(super) fn hash_element(self, uuid: &[u8]) -> Hashed {
+    pub(super) fn hash_element_uuid(self, uuid: &[u8]) -> Hashed {
         match uuid.get(..ELEMENT_PREFIX_BYTES).filter(|prefix| *prefix != uuid) {
             Some(prefix) => self.0.nested(ELEMENT, &[(prefix, 3), (uuid, 4)]),
             None => self.0.nested(ELEMENT, &[(uuid, 3)]),

@@ -19,7 +19,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 const RECHECK_PERIODS: u32 = 30;
 
 /// Describes the loss; `None` if there is none.
-pub fn format_summary(unreadable: UnreadableCounts) -> Option<String> {
+pub fn describe_unreadable_counts(unreadable: UnreadableCounts) -> Option<String> {
     let count = |count: u64, one: &str, many: &str| match count {
         0 => None,
         1 => Some(format!("1 {one}")),
@@ -37,9 +37,9 @@ pub async fn watch_for_lost_data(store: Arc<Store>, keys: PathBuf, checked: ones
     loop {
         let files = list_key_files(&keys);
         let checks = async {
-            log_check_result(count_unreadable(&store).await);
+            log_unreadable_data_check(count_unreadable(&store).await);
             drop(checked.take());
-            recheck_regularly(&store).await;
+            recheck_unreadable_objects_periodically(&store).await;
         };
         // On a busy hub the check of the payloads takes long, so a loss restarts it instead of waiting for it.
         tokio::select! {
@@ -59,11 +59,11 @@ async fn wait_for_lost_file(keys: &Path, mut files: Vec<PathBuf>) {
     }
 }
 
-async fn recheck_regularly(store: &Store) {
+async fn recheck_unreadable_objects_periodically(store: &Store) {
     tokio::time::sleep(PERIOD).await;
     loop {
         if let Err(error) = cresset_tasks::block_in_place(|| store.recheck_unreadable()) {
-            log_check_result(Err(error));
+            log_unreadable_data_check(Err(error));
         }
         tokio::time::sleep(PERIOD * RECHECK_PERIODS).await;
     }
@@ -83,8 +83,8 @@ async fn count_unreadable(store: &Arc<Store>) -> Result<UnreadableCounts, StoreE
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 
-fn log_check_result(checked: Result<UnreadableCounts, StoreError>) {
-    match checked.map(format_summary) {
+fn log_unreadable_data_check(checked: Result<UnreadableCounts, StoreError>) {
+    match checked.map(describe_unreadable_counts) {
         Ok(None) => {}
         Ok(Some(summary)) => tracing::error!("{summary}: {REMEDY}"),
         Err(error) => tracing::error!(error = error.with_causes(), "cannot check the data keys"),

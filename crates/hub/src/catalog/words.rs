@@ -40,7 +40,7 @@ impl IndexHasher<'_> {
         let mut words = Vec::from_iter(words);
         words.sort_by_key(|word| Reverse(word.len()));
         let whole = words.into_iter().take(PHRASE_LOOKUPS_MAX).map(|word| self.hash_word(WORD, word));
-        let many_words = self.many_words_term();
+        let many_words = self.word_limit_exceeded_term();
         whole
             .chain(prefix.and_then(|prefix| self.hash_prefix(WORD, prefix)))
             .map(|term| vec![term, many_words])
@@ -59,7 +59,7 @@ impl IndexHasher<'_> {
             HeadlineQuery::Ending(ending) => Vec::from_iter(self.hash_prefix(HEADLINE_WORD, &reverse_word(ending))),
             _ => Vec::new(),
         };
-        terms.into_iter().map(|term| vec![term, self.many_words_term()]).collect()
+        terms.into_iter().map(|term| vec![term, self.word_limit_exceeded_term()]).collect()
     }
 
     fn hash_word(self, kind: u8, word: &str) -> Hashed {
@@ -74,7 +74,7 @@ impl IndexHasher<'_> {
         levels.get(..known).filter(|known| !known.is_empty()).map(|known| self.0.nested(kind, known))
     }
 
-    fn many_words_term(self) -> Hashed {
+    fn word_limit_exceeded_term(self) -> Hashed {
         self.0.term(MANY_WORDS, &[])
     }
 }
@@ -155,7 +155,7 @@ impl<'a> WordCollector<'a> {
         }
         self.words.insert(SmolStr::new(word));
         entry.add_common(if self.words.len() > WORDS_MAX {
-            self.hasher.many_words_term()
+            self.hasher.word_limit_exceeded_term()
         } else {
             self.hasher.hash_word(WORD, word)
         });
@@ -167,7 +167,7 @@ impl<'a> WordCollector<'a> {
         }
         let is_full = self.headline_words.len() > WORDS_MAX;
         entry.add_common(if is_full {
-            self.hasher.many_words_term()
+            self.hasher.word_limit_exceeded_term()
         } else {
             self.hasher.hash_word(HEADLINE_WORD, &reverse_word(word))
         });

@@ -99,7 +99,7 @@ struct ReportPeriods {
 
 impl ReportPeriods {
     /// Takes in a report that ends at `end` and is not valid at `time`: it starts later, or has ended.
-    fn add_invalid_report(&mut self, report: &IndicatorReport, end: u32, time: u32) {
+    fn record_future_or_expired_report(&mut self, report: &IndicatorReport, end: u32, time: u32) {
         if time < end {
             self.next_start = self.next_start.min(report.from);
         } else {
@@ -141,7 +141,7 @@ pub fn assess_reports(
             periods.has_valid = true;
             assessment.add_valid_report(&report, end);
         } else {
-            periods.add_invalid_report(&report, end, time);
+            periods.record_future_or_expired_report(&report, end, time);
         }
     }
 
@@ -244,7 +244,7 @@ impl ValueAssessment {
         let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base_score_for_sources(self.sources);
         let falls_at = self
             .seen
-            .saturating_add(DecayModel::DEFAULT.age_at_remaining_share(remaining))
+            .saturating_add(DecayModel::DEFAULT.age_at_score_fraction(remaining))
             .max(self.now)
             .saturating_add(1);
         Some(falls_at.min(validity_change.unwrap_or(u64::MAX)))

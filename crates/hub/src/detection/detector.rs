@@ -178,7 +178,7 @@ impl<'a> IndicatorAssessor<'a> {
         let values: Vec<&str> = values.iter().map(|value| &**value).collect();
         let mut objects = BTreeSet::new();
         for batch in values.chunks(LOOKUP_BATCH) {
-            objects.extend(self.find_candidates(batch)?.into_iter().flatten());
+            objects.extend(self.find_candidate_objects_per_value(batch)?.into_iter().flatten());
         }
         Ok(objects)
     }
@@ -210,7 +210,7 @@ impl<'a> IndicatorAssessor<'a> {
         let organisation = &self.reader.principal().organisation;
         Ok(all
             .into_iter()
-            .map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)))
+            .map(|(attribute, sightings)| (attribute, sightings.latest_times_for_organisation(organisation)))
             .collect())
     }
 
@@ -287,14 +287,14 @@ impl<'a> IndicatorAssessor<'a> {
 
         let missing: BTreeSet<&str> = values.filter(|value| !assessed.contains_key(*value)).collect();
         let missing = Vec::from_iter(missing);
-        for (value, objects) in missing.iter().zip(self.find_candidates(&missing)?) {
+        for (value, objects) in missing.iter().zip(self.find_candidate_objects_per_value(&missing)?) {
             assessed.insert(Box::from(*value), self.assess_value(value, &objects)?);
         }
         Ok(())
     }
 
     /// For each value, the objects that may have it, hidden ones included.
-    fn find_candidates(&self, values: &[&str]) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {
+    fn find_candidate_objects_per_value(&self, values: &[&str]) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {
         if values.is_empty() {
             return Ok(Vec::new());
         }
@@ -410,7 +410,7 @@ impl<'a> IndicatorAssessor<'a> {
 
     /// Records the state of each disputed value for every object that may hold it.
     fn add_value_disputes(&self, values: &[&str], disputes: &mut DisputedObjects) -> Result<(), StoreError> {
-        for (value, objects) in values.iter().zip(self.find_candidates(values)?) {
+        for (value, objects) in values.iter().zip(self.find_candidate_objects_per_value(values)?) {
             let assessment = self.assess_value(value, &objects)?;
             let state = assessment.map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
 

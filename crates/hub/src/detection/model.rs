@@ -39,7 +39,7 @@ impl DecayModel {
     }
 
     /// The inverse of [`Self::remaining_score_fraction`].
-    pub(super) fn age_at_remaining_share(&self, remaining: f64) -> u64 {
+    pub(super) fn age_at_score_fraction(&self, remaining: f64) -> u64 {
         (self.lifetime_s() * (1.0 - remaining).max(0.0).powf(self.decay_speed)) as u64
     }
 }

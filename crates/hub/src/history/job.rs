@@ -61,7 +61,8 @@ pub(super) struct Counts {
 impl HistoryJob {
     /// The stored job of a grant, or a new one. Later rosters can only narrow it; a wider grant has a job of its own.
     pub(super) fn load_or_create(store: &Store, request: &HistoryRequest) -> Result<Self, StoreError> {
-        let stored = store.cursors.cursor(&row_name(request))?.and_then(|row| minicbor::decode::<Self>(&row).ok());
+        let stored =
+            store.cursors.cursor(&history_job_row_key(request))?.and_then(|row| minicbor::decode::<Self>(&row).ok());
         Ok(match stored {
             Some(job) => Self { hubs: &job.hubs & &request.hubs, since: job.since.max(request.since), ..job },
             None => Self { hubs: request.hubs.clone(), since: request.since, approver: None, pass: Pass::default() },
@@ -69,11 +70,11 @@ impl HistoryJob {
     }
 
     pub(super) fn save(&self, store: &Store, request: &HistoryRequest) -> Result<(), StoreError> {
-        store.cursors.change_cursors([(row_name(request), Some(codec::encode(self)))])
+        store.cursors.change_cursors([(history_job_row_key(request), Some(codec::encode(self)))])
     }
 }
 
-fn row_name(request: &HistoryRequest) -> String {
+fn history_job_row_key(request: &HistoryRequest) -> String {
     let scope = request.group.map_or_else(|| request.since.0.to_string(), |group| group.to_string());
     format!("{JOBS}{}/{scope}", request.version.0)
 }

@@ -93,17 +93,17 @@ impl HistoryProgress {
             let job = HistoryJob::load_or_create(&log.store, request)?;
             progress.running |= !job.pass.is_finished;
             for hub in other_hubs.iter().filter(|hub| job.hubs.contains(&hub.id)) {
-                progress.add_outgoing(&snapshot, request, &job, hub);
+                progress.add_outgoing_status_row(&snapshot, request, &job, hub);
             }
         }
 
-        progress.load_incoming(log, &snapshot, &other_hubs)?;
+        progress.add_incoming_status_rows(log, &snapshot, &other_hubs)?;
         Ok(progress)
     }
 
     /// Adds a row to the status report, saying how far this hub has got with sending its older objects to `hub`.
     /// `request` is the grant that entitles late joiners to them, and `job` is the work on it.
-    fn add_outgoing(
+    fn add_outgoing_status_row(
         &mut self,
         snapshot: &MembershipSnapshot,
         request: &HistoryRequest,
@@ -134,7 +134,7 @@ impl HistoryProgress {
     /// Adds the incoming side to the status report on history: the older objects that other hubs send to one that
     /// joined the consortium or a sharing group late. There is one row for each hub that has sent us some, or is
     /// expected to.
-    fn load_incoming(
+    fn add_incoming_status_rows(
         &mut self,
         log: &LocalLog,
         snapshot: &MembershipSnapshot,

@@ -136,7 +136,7 @@ impl Selector<'_> {
         let mut releases = VersionReleases::default();
         for copy in copies {
             if let Some(table) = load_release_table(self.catalog, copy)? {
-                if self.is_eligible_release(&table) {
+                if self.has_content_for_new_members(&table) {
                     releases.selected = if copy.object == examined.object { Some(table.clone()) } else { None };
                 }
                 releases.tables.push(table);
@@ -149,7 +149,7 @@ impl Selector<'_> {
         Ok(releases)
     }
 
-    fn is_eligible_release(&self, table: &ReleaseAudit) -> bool {
+    fn has_content_for_new_members(&self, table: &ReleaseAudit) -> bool {
         !table.is_history()
             && !self.find_newcomers(table).is_empty()
             && !self.scope_if_approved().eligible_classes(table).is_empty()

@@ -80,7 +80,7 @@ impl HistoryService {
     }
 
     /// Decides again on everything that was withheld.
-    pub fn retry_withheld(&self) -> Result<(), ServiceError> {
+    pub fn restart_all_history_jobs(&self) -> Result<(), ServiceError> {
         let store = self.publisher.store();
         let _jobs = self.jobs.lock();
         for request in &self.publisher.membership().snapshot().history {
@@ -95,7 +95,7 @@ impl HistoryService {
         loop {
             self.publisher.log().urgency.wait_for_urgent_work().await;
             let outcome = cresset_tasks::block_in_place(|| self.advance_jobs());
-            self.record_obstacle(outcome.as_ref().err().map(|error| error.message.clone()));
+            self.record_waiting_reason(outcome.as_ref().err().map(|error| error.message.clone()));
             match outcome {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => tokio::select! {
@@ -107,7 +107,7 @@ impl HistoryService {
         }
     }
 
-    fn record_obstacle(&self, obstacle: Option<String>) {
+    fn record_waiting_reason(&self, obstacle: Option<String>) {
         let mut known = self.obstacle.lock();
         if let Some(reason) = &obstacle
             && obstacle != *known
@@ -145,7 +145,7 @@ impl HistoryService {
     /// catalog reflects its whole log.
     fn catch_up_and_check_ready(&self) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
-        publisher.object_locks().wait_for_current();
+        publisher.object_locks().wait_for_running_publishes();
         publisher.check_may_publish()?;
         publisher.check_ready().map_err(ServiceError::retryable_error)?;
         if !publisher.log().writer.status().gate_open || self.may_have_queued_version()? {
@@ -206,26 +206,26 @@ impl HistoryService {
     ) -> Result<(), ServiceError> {
         // History that was still queued when its object was withdrawn has to be withdrawn too.
         for copy in copies.iter().filter(|copy| copy.standing == ObjectStatus::Withdrawn) {
-            self.lifecycle.sync.withdrawals.withdraw_late_history(copy)?;
+            self.lifecycle.sync.withdrawals.withdraw_belatedly_logged_history_views(copy)?;
         }
 
         // Work out who is owed what. The records are read in bulk, and stay cached while `_prefetch` lives.
         let _prefetch = self.publisher.store().prefetch_records(copies.iter().map(|copy| copy.object.uuid));
-        let selections = self.select_copies(request, job, copies)?;
+        let selections = self.select_copies_covered_by_grant(request, job, copies)?;
 
         // Batches bound how much content is in memory at once.
         let uuid_and_size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
         for batch in parallel::split_into_batches(selections.into_iter(), PAGE_CHANGES, BATCH_BYTES, uuid_and_size) {
             let released = self.release_batch(snapshot, &batch)?;
             for selection in batch {
-                count_outcome(&mut job.pass, snapshot, selection, &released);
+                update_delivery_counts_per_hub(&mut job.pass, snapshot, selection, &released);
             }
         }
         Ok(())
     }
 
     /// Finds, in parallel, the copies that a grant covers and the hubs to which each is due.
-    fn select_copies(
+    fn select_copies_covered_by_grant(
         &self,
         request: &HistoryRequest,
         job: &HistoryJob,
@@ -282,7 +282,7 @@ impl HistoryService {
 }
 
 /// Counts one object for each hub: as sent, withheld or awaiting approval.
-fn count_outcome(
+fn update_delivery_counts_per_hub(
     pass: &mut Pass,
     snapshot: &MembershipSnapshot,
     selection: Selection,

@@ -166,7 +166,7 @@ async fn history_outlasts_a_suspension_and_a_restart_and_is_sent_once() {
     group.origin.pass(31);
     group.origin = group.origin.restart().await;
     assert_eq!((group.settle(), group.served(1)), (Some((Done, [1, 0, 0])), 2));
-    block_in_place(|| group.origin.services.history.retry_withheld()).unwrap();
+    block_in_place(|| group.origin.services.history.restart_all_history_jobs()).unwrap();
     assert_eq!((group.settle(), group.published_views()), (Some((Done, [1, 0, 0])), 2));
 }
 

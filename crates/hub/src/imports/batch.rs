@@ -412,7 +412,7 @@ impl ImportService {
 
         // Record any sightings in the object: reports that an indicator was seen.
         if let Some(foreign) = &planned.foreign {
-            let received = sightings::extract_received(publisher.me(), publisher.log().now(), &foreign.view);
+            let received = sightings::extract_received_sightings(publisher.me(), publisher.log().now(), &foreign.view);
             sightings::add(publisher.store(), &received)?;
         }
 

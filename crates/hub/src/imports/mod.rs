@@ -73,9 +73,9 @@ impl ImportService {
             return Ok(());
         }
 
-        self.check_ready()?;
+        self.check_ready_to_publish()?;
         let (plans, parameters) = self.plan_roster_chain(chain)?;
-        check_roster_outcome(publish::execute_plans(publisher, plans, &parameters).pop())?;
+        check_roster_chain_published(publish::execute_plans(publisher, plans, &parameters).pop())?;
 
         announced.insert(partner, inputs);
         Ok(())
@@ -89,12 +89,12 @@ impl ImportService {
             warnings: Vec::new(),
         };
         let mut parameters = PublishParameters::default();
-        let mut plans = publish::plan_as_marked(publisher, chain_object(), &parameters)?;
+        let mut plans = publish::plan_already_marked_object(publisher, chain_object(), &parameters)?;
 
         // No second person is available to approve the chain, so it stays at this hub, like the objects.
         if plans.iter().any(|planned| planned.plan.audit.needs_second_person()) {
             parameters.addressing.only = true;
-            plans = publish::plan_as_marked(publisher, chain_object(), &parameters)?;
+            plans = publish::plan_already_marked_object(publisher, chain_object(), &parameters)?;
         }
 
         // This hub verifies origins from its own copy.
@@ -114,7 +114,7 @@ impl ImportService {
         let size = |arrived: &TransferredObject| (arrived.share.uuid, arrived.view.len() as u64);
         for objects in parallel::split_into_batches(objects.into_iter(), BATCH_OBJECTS, BATCH_BYTES, size) {
             let _turn = self.import_lock.lock();
-            self.check_ready()?;
+            self.check_ready_to_publish()?;
             outcomes.extend(self.import_batch(source, objects)?);
         }
         Ok(outcomes)
@@ -140,7 +140,7 @@ impl ImportService {
         self.withdrawals.withdraw_imported(uuid, last, class, "the partner has withdrawn it")
     }
 
-    fn check_ready(&self) -> Result<(), ServiceError> {
+    fn check_ready_to_publish(&self) -> Result<(), ServiceError> {
         self.check_log_accepts_entries()?;
         self.publisher.check_may_publish()
     }
@@ -156,7 +156,7 @@ impl ImportService {
 }
 
 /// Fails if publishing a roster chain has left the hubs without it.
-fn check_roster_outcome(outcome: Option<ExecutionOutcome>) -> Result<(), ServiceError> {
+fn check_roster_chain_published(outcome: Option<ExecutionOutcome>) -> Result<(), ServiceError> {
     match outcome {
         Some(ExecutionOutcome::Published(published)) if !is_append_accepted(&published.answer) => {
             Err(ServiceError::busy())

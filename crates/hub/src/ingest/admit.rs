@@ -76,7 +76,7 @@ impl IngestBatch<'_> {
         };
 
         // The object may arrive again after a repair. What happened to it before still applies.
-        let (decision, is_hidden) = apply_stored_state(ingest, decision, &object.record.object)?;
+        let (decision, is_hidden) = reconcile_decision_with_stored_copy(ingest, decision, &object.record.object)?;
 
         // Each sender has limited room in the review queue. If it is full, the envelope is retried later.
         if matches!(decision, AdmissionDecision::Hold(..)) && !self.try_reserve_review_slot(&received.log)? {
@@ -107,7 +107,7 @@ impl IngestBatch<'_> {
         mut object: NewObject,
         reception: &mut ProcessedLeaf,
     ) -> Result<(), StoreError> {
-        self.sightings.extend(sightings::extract_received(self.ingest.me, self.ingest.log.now(), view));
+        self.sightings.extend(sightings::extract_received_sightings(self.ingest.me, self.ingest.log.now(), view));
         origin::restore_import_record(self.ingest, view.share())?;
 
         object.record.standing = ObjectStatus::Own;
@@ -141,7 +141,7 @@ impl IngestBatch<'_> {
             AdmissionDecision::Admit => ObjectStatus::Admitted,
             AdmissionDecision::Hold(..) => ObjectStatus::Held,
         };
-        self.register_arrival(received, &object.record, &view, first_released)?;
+        self.record_sightings_history_and_delivery(received, &object.record, &view, first_released)?;
 
         // Store the object, and tell its origin whether it is held or admitted.
         let object_ref = object.record.object;
@@ -156,7 +156,7 @@ impl IngestBatch<'_> {
 
     /// Registers what comes with an object that will be stored: its sightings, the progress of history, and a direct
     /// delivery.
-    fn register_arrival(
+    fn record_sightings_history_and_delivery(
         &mut self,
         received: &ReceivedEnvelope,
         record: &ObjectRecord,
@@ -164,7 +164,7 @@ impl IngestBatch<'_> {
         first_released: Option<UnixSeconds>,
     ) -> Result<(), ReceiveError> {
         if record.standing == ObjectStatus::Admitted {
-            self.sightings.extend(sightings::extract_received(record.origin, self.ingest.log.now(), view));
+            self.sightings.extend(sightings::extract_received_sightings(record.origin, self.ingest.log.now(), view));
         }
         self.count_history_arrival(record.origin, view, first_released)?;
 
@@ -210,7 +210,7 @@ fn hold_if_origin_unproven(
 }
 
 /// Applies the review of an object that is stored already. Also returns whether a later version has hidden it.
-fn apply_stored_state(
+fn reconcile_decision_with_stored_copy(
     ingest: &IngestService,
     decision: AdmissionDecision,
     object: &ObjectRef,

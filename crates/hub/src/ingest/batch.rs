@@ -55,13 +55,13 @@ impl<'a> IngestBatch<'a> {
 
         // Decryption ran ahead of this batch, so its result may be out of date: a missing key may have arrived
         // since.
-        let opened = opened.and_then(|opened| self.refresh_decryption(&received, opened));
+        let opened = opened.and_then(|opened| self.update_stale_decryption_outcome(&received, opened));
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
 
         // Act on the content, and schedule another attempt if that could not be finished.
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
         let outcome = opened.and_then(|opened| self.dispatch_decryption_outcome(&received, opened, &mut reception));
-        self.record_outcome(&received, &outcome, &mut reception)?;
+        self.schedule_retry_and_deduplicate_receipt(&received, &outcome, &mut reception)?;
 
         // Other hubs may fetch the envelope from here, unless its content is erased, classified or damaged.
         self.pending_bytes += received.body.len();
@@ -78,7 +78,7 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Brings the result of a decryption up to date with what has happened since.
-    fn refresh_decryption(
+    fn update_stale_decryption_outcome(
         &self,
         received: &ReceivedEnvelope,
         opened: DecryptionOutcome,
@@ -90,13 +90,15 @@ impl<'a> IngestBatch<'a> {
                 open::open_envelope(self.ingest, &keys, received)
             }
             // Its origin was blocked while it was being decrypted.
-            DecryptionOutcome::View(_) if blocked::must_wait(self.ingest, received) => Ok(DecryptionOutcome::KeptFirst),
+            DecryptionOutcome::View(_) if blocked::is_deferred_by_sender_block(self.ingest, received) => {
+                Ok(DecryptionOutcome::KeptFirst)
+            }
             opened => Ok(opened),
         }
     }
 
     /// Handles a failure, schedules a retry if one is needed, and keeps a receipt from being logged twice.
-    fn record_outcome(
+    fn schedule_retry_and_deduplicate_receipt(
         &self,
         received: &ReceivedEnvelope,
         outcome: &Result<IngestOutcome, ReceiveError>,
@@ -220,7 +222,7 @@ impl<'a> IngestBatch<'a> {
 
             // A key for a group without us. Remember that, so as not to wait for it.
             DecryptionOutcome::Outside(audience) => {
-                keys::record_exclusion(self.ingest, &received.log, &audience)?;
+                keys::record_exclusion_from_audience(self.ingest, &received.log, &audience)?;
                 IngestOutcome::NotForUs
             }
 
@@ -310,7 +312,11 @@ impl<'a> IngestBatch<'a> {
             self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND)?;
         }
 
-        history::record_arrivals(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
+        history::update_received_history_totals(
+            &self.ingest.store,
+            std::mem::take(&mut self.history),
+            self.ingest.log.now(),
+        )?;
         self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())
     }

@@ -18,7 +18,7 @@ pub(super) fn is_blocked(snapshot: &MembershipSnapshot, log: &LogId) -> bool {
 }
 
 /// Whether an envelope must wait for the end of a block.
-pub(super) fn must_wait(ingest: &IngestService, received: &ReceivedEnvelope) -> bool {
+pub(super) fn is_deferred_by_sender_block(ingest: &IngestService, received: &ReceivedEnvelope) -> bool {
     // A key grant has no content, and the key that opens it may be retired before the block ends.
     // A direct delivery needs a session, so it came before the block.
     received.leaf.kind != LeafKind::KeyGrant

@@ -18,7 +18,7 @@ use super::{
     ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer_until_upgrade,
     receive_envelopes,
 };
-use crate::log::relay::may_fetch;
+use crate::log::relay::may_fetch_envelope;
 
 /// Rows of one log per round.
 pub(super) const ROUND: usize = 1_024;
@@ -46,7 +46,7 @@ pub(crate) fn retry_due_inbox_rows(
     }
 
     // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
-    round.write_postponed(ingest, releases)?;
+    round.save_postponed_rows(ingest, releases)?;
     ingest_stored_envelopes(ingest, &round.ready, open_large)?;
     Ok(has_more)
 }
@@ -115,7 +115,7 @@ impl InboxRound {
     }
 
     /// Stores the postponed rows. `releases` is the ingest lock's count from before they were read.
-    fn write_postponed(&mut self, ingest: &IngestService, releases: u64) -> Result<(), StoreError> {
+    fn save_postponed_rows(&mut self, ingest: &IngestService, releases: u64) -> Result<(), StoreError> {
         if self.postponed.is_empty() {
             return Ok(());
         }
@@ -257,7 +257,7 @@ fn classify_or_discard_entry(
 ) -> Result<InboxItemState, StoreError> {
     let Some(wire) = &entry.header else {
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "cannot process an envelope");
-        return discard_row(ingest, log, index);
+        return remove_inbox_row(ingest, log, index);
     };
     let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log) else {
         // A later software version may understand it.
@@ -279,13 +279,13 @@ fn classify_or_discard_envelope(
 ) -> Result<InboxItemState, StoreError> {
     match ingest.store.envelopes.status(&digest)?.map(|status| status.holding) {
         // A withdrawn or erased envelope is never fetched again.
-        Some(EnvelopeRetention::Erased) => return discard_row(ingest, log, index),
+        Some(EnvelopeRetention::Erased) => return remove_inbox_row(ingest, log, index),
 
         // We have received it before, so go on below.
         Some(_) => {}
         // Check again that this hub may fetch it: the software version that queued the leaf may not have understood its header.
-        None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {
-            return discard_row(ingest, log, index);
+        None if *log != ingest.log.id && !may_fetch_envelope(&ingest.log, header.terms().relay) => {
+            return remove_inbox_row(ingest, log, index);
         }
         None => return Ok(InboxItemState::Missing(Box::new(header))),
     }
@@ -314,7 +314,7 @@ fn reopen_grant_and_check_pending(
     Ok(!has_key && !is_outside_audience(ingest, log, &audience)?)
 }
 
-fn discard_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<InboxItemState, StoreError> {
+fn remove_inbox_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<InboxItemState, StoreError> {
     ingest.store.queues.remove_inbox(log, index)?;
     Ok(InboxItemState::DealtWith)
 }

@@ -42,7 +42,7 @@ pub(super) fn evaluate_ingress_policy(
     // Describe the sender, with the sharing groups that it is known to be in.
     let principal = HubPrincipal {
         groups: snapshot.groups_of(hub),
-        refused_by: snapshot.groups_refusing(hub),
+        refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
         ..to_hub_principal(hub)
     };
 

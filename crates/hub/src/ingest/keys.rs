@@ -48,7 +48,11 @@ fn load_audience_key(
 }
 
 /// Records that this hub is outside an audience, so that its envelopes do not wait for a key.
-pub(super) fn record_exclusion(ingest: &IngestService, log: &LogId, audience: &AudienceId) -> Result<(), StoreError> {
+pub(super) fn record_exclusion_from_audience(
+    ingest: &IngestService,
+    log: &LogId,
+    audience: &AudienceId,
+) -> Result<(), StoreError> {
     ingest.store.cursors.set_cursor(&exclusion_row_name(log, audience), &[1])
 }
 
@@ -79,7 +83,7 @@ pub(super) fn active_hub_ids(roster: &VerifiedRoster) -> Vec<HubId> {
 }
 
 /// This hub's encryption key at the given time, or `None` if the roster lists none.
-pub(super) fn find_own_key(
+pub(super) fn find_own_encryption_key(
     ingest: &IngestService,
     roster: &VerifiedRoster,
     at: UnixSeconds,

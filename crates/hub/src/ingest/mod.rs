@@ -55,7 +55,7 @@ pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, mark_missing_env
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
 pub(crate) use receive::receive_envelopes;
-pub(crate) use upgrade::{defer_until_upgrade, requeue_legacy_refusals_once, resume_deferred};
+pub(crate) use upgrade::{defer_until_upgrade, requeue_deferred_envelopes, requeue_legacy_refusals_once};
 pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.

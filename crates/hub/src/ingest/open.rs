@@ -15,7 +15,7 @@ use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
 use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
-use super::keys::{AudienceKeys, active_hub_ids, find_own_key, find_stanza_roster, is_outside_audience};
+use super::keys::{AudienceKeys, active_hub_ids, find_own_encryption_key, find_stanza_roster, is_outside_audience};
 use super::payload::{parse_contact_card, verify_payload_or_defer_patch};
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
@@ -29,7 +29,7 @@ pub(super) fn open_envelope(
     keys: &AudienceKeys,
     received: &ReceivedEnvelope,
 ) -> Result<DecryptionOutcome, ReceiveError> {
-    let opened = open_or_skip(ingest, keys, received);
+    let opened = decrypt_unless_handled_or_deferred(ingest, keys, received);
     // Decrypting a view begins with the same check, so its body is not hashed again.
     let is_checked = matches!(opened, Ok(DecryptionOutcome::View(_)));
     if received.arrival == ArrivalRoute::Fetched && !is_checked && !body_matches_header(ingest, received)? {
@@ -62,7 +62,7 @@ pub(super) fn find_earlier_outcome(
 
 /// Decrypts a hub's encrypted message (envelope), unless it was handled before, has to wait, or needs a later
 /// software version. The outcome `KeptFirst` tells the caller to store it unopened and come back to it.
-fn open_or_skip(
+fn decrypt_unless_handled_or_deferred(
     ingest: &IngestService,
     keys: &AudienceKeys,
     received: &ReceivedEnvelope,
@@ -77,7 +77,7 @@ fn open_or_skip(
     }
 
     // It also waits while our operator has blocked its sender, unless it is a key grant or a direct delivery.
-    if blocked::must_wait(ingest, received) {
+    if blocked::is_deferred_by_sender_block(ingest, received) {
         return Ok(DecryptionOutcome::KeptFirst);
     }
 
@@ -226,7 +226,7 @@ fn decrypt_grant(
 ) -> Result<DecryptionOutcome, ReceiveError> {
     let roster = find_stanza_roster(ingest, stanzas)?;
     let hubs = active_hub_ids(&roster);
-    let Some(pair) = find_own_key(ingest, &roster, received.leaf.time)? else {
+    let Some(pair) = find_own_encryption_key(ingest, &roster, received.leaf.time)? else {
         return Ok(DecryptionOutcome::Outside(*audience));
     };
 
@@ -250,7 +250,9 @@ fn decrypt_direct(
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
     let roster = find_stanza_roster(ingest, stanzas)?;
-    let Some(pair) = find_own_key(ingest, &roster, received.leaf.time)? else { return Ok(DecryptionOutcome::NotForUs) };
+    let Some(pair) = find_own_encryption_key(ingest, &roster, received.leaf.time)? else {
+        return Ok(DecryptionOutcome::NotForUs);
+    };
     let hubs = active_hub_ids(&roster);
 
     // An announced envelope has one stanza per hub, in roster order. The stanzas of a direct delivery must be searched.

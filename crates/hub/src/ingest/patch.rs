@@ -9,7 +9,7 @@ use super::decrypted::DecryptionOutcome;
 use super::keys::AudienceKeys;
 use super::open;
 use super::{IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, inbox, receive_envelope};
-use crate::catalog::ownership::is_redacted_here;
+use crate::catalog::ownership::is_locally_redacted_copy;
 
 /// A decrypted patch with its envelope.
 pub(crate) struct OpenedPatch {
@@ -54,11 +54,11 @@ impl OpenedPatch {
 
         // This hub's own copy is at its RELEASE leaf, and serves as the base of an unredacted view.
         let is_base_view = record.object.index == base.index || record.origin == ingest.me;
-        is_base_version && is_base_view && !is_redacted_here(record)
+        is_base_version && is_base_view && !is_locally_redacted_copy(record)
     }
 
     /// Handles the envelope as if it held `whole`, which must be the patch's target.
-    pub(crate) fn receive_expanded(
+    pub(crate) fn ingest_reconstructed_payload(
         self,
         ingest: &IngestService,
         whole: Zeroizing<Vec<u8>>,

@@ -56,7 +56,7 @@ pub(super) fn verify_payload_or_defer_patch(
         ViewSource { len: payload.len(), reader: Box::new(payload), key }
     };
 
-    verify_and_spool(ingest, received, &share, opening, source, tee)
+    verify_and_spool_payload(ingest, received, &share, opening, source, tee)
 }
 
 /// A publication record from a later software version is unreadable for now. Any other fault makes it invalid.
@@ -85,7 +85,7 @@ fn decompress_and_verify(
         Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
         Err(error) => return Ok(classify_view_error(error, opening)),
     };
-    verify_and_spool(ingest, received, share, opening, source, tee)
+    verify_and_spool_payload(ingest, received, share, opening, source, tee)
 }
 
 /// The bytes of a whole, uncompressed view.
@@ -99,7 +99,7 @@ struct ViewSource<'a> {
 /// Verifies received content (a view) against the root hash in `share`, the sender's publication record. Content
 /// can be large, so it is read once, and copied to the store and to `tee` on the way. The stored copy (the spool)
 /// is provisional, and is discarded if the object is refused.
-fn verify_and_spool(
+fn verify_and_spool_payload(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     share: &PublishShare,
@@ -131,7 +131,7 @@ fn verify_and_spool(
     let format_fault = checks::find_format_fault(&ingest.catalog.formats, &view);
     let classified = checks::find_classification_mark(&view);
     let payload = spool.finish(view.units(), source.key.as_ref().map(|key| (key, source.len)))?;
-    let object = build_object(ingest, received, &view, payload, digest);
+    let object = build_indexed_object_record(ingest, received, &view, payload, digest);
 
     let opened = OpenedView { view, object, opening, format_fault, classified, erased: ErasedValues::Absent };
     Ok(DecryptionOutcome::View(Box::new(opened)))
@@ -155,7 +155,7 @@ fn parse_patch(waiting: WaitingPatch, opened: OpenedEnvelope<impl Read>) -> Resu
 
 /// Builds the database record and the search index entries for verified content (`view`) that a hub has sent.
 /// Nothing is stored yet, because the object may still be refused.
-fn build_object(
+fn build_indexed_object_record(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     view: &VerifiedView,

@@ -35,7 +35,7 @@ pub(crate) fn defer_until_upgrade(
 }
 
 /// Queues everything that was set aside. Called at start, before anything is received.
-pub(crate) fn resume_deferred(ingest: &IngestService) -> Result<(), StoreError> {
+pub(crate) fn requeue_deferred_envelopes(ingest: &IngestService) -> Result<(), StoreError> {
     while ingest.store.queues.resume_deferred(PAGE)? == PAGE {}
     Ok(())
 }

@@ -25,7 +25,7 @@ pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), Heartb
 }
 
 /// Signs an audit bundle with the log keys that the roster lists for the time of its export.
-pub fn sign_export(
+pub fn sign_audit_bundle(
     lifecycle: &LifecycleService,
     statement: &ExportStatement,
     at: UnixSeconds,

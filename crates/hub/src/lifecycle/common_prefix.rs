@@ -11,7 +11,7 @@ use thiserror::Error;
 use super::LifecycleService;
 
 /// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that the peer lacks count as agreed.
-pub(crate) async fn find_common_size(
+pub(crate) async fn find_common_log_prefix_size(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     head: &SignedCheckpoint,

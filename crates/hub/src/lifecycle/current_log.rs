@@ -36,12 +36,12 @@ pub async fn discover_and_store_manifest(
             // hub does not start it afresh.
             let stored_manifest = data_dir.load_manifest()?;
             if LogManifest::log_id(&stored_manifest) == log {
-                return data_dir.mark_log_begun(&stored_manifest.value().origin);
+                return data_dir.mark_log_generation_signed(&stored_manifest.value().origin);
             }
 
             if let Some(manifest) = fetch_manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
                 // A peer has the log's first leaf, so the log is not new, even if this disk is empty.
-                data_dir.mark_log_begun(&manifest.value().origin)?;
+                data_dir.mark_log_generation_signed(&manifest.value().origin)?;
                 return data_dir.add_next_manifest(&manifest);
             }
         }

@@ -47,7 +47,7 @@ fn recovery_start_key(lifecycle: &LifecycleService) -> String {
 }
 
 /// Schedules the envelopes of all leaves from the start of the recovery up to `log_size`.
-pub(super) fn schedule_fetch(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
+pub(super) fn schedule_lost_envelope_fetch(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
     let start = load_recovery_start(lifecycle)?.unwrap_or(0);
     add_pending_leaves(&lifecycle.store, start..log_size.0)?;
     lifecycle.store.cursors.remove_cursor(&recovery_start_key(lifecycle))?;
@@ -65,7 +65,9 @@ pub fn add_pending_leaves(store: &Store, leaves: Range<u64>) -> Result<(), Store
 }
 
 /// The result of the last pass, or an empty result if there is nothing to fetch.
-pub fn last_search_result(lifecycle: &LifecycleService) -> Result<Option<RecoveredEnvelopeCounts>, StoreError> {
+pub fn last_envelope_recovery_counts(
+    lifecycle: &LifecycleService,
+) -> Result<Option<RecoveredEnvelopeCounts>, StoreError> {
     let is_over = load_pending_range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
     let last_result = *lifecycle.log.state.recovered_envelopes.lock();
     if last_result.is_none() && is_over {
@@ -102,7 +104,7 @@ async fn recover_pending_range(
     match load_pending_range(&lifecycle.store) {
         Ok(Some((first, end))) if first < end => {
             queried_hubs.extend(connected);
-            if let Err(error) = recover_range(lifecycle, first..end, queried_hubs).await {
+            if let Err(error) = recover_envelopes_and_save_progress(lifecycle, first..end, queried_hubs).await {
                 tracing::error!(%error, "cannot recover published objects from peers yet");
                 // Ask all hubs again: a gap in the leaves may be filled by then.
                 queried_hubs.clear();
@@ -117,7 +119,7 @@ async fn recover_pending_range(
 ///
 /// After a restore, the hub has its log entries (leaves) back, but not their encrypted content (envelopes), which
 /// other hubs may have kept. `queried_hubs` are those that have been asked so far.
-async fn recover_range(
+async fn recover_envelopes_and_save_progress(
     lifecycle: &Arc<LifecycleService>,
     leaves: Range<u64>,
     queried_hubs: &BTreeSet<HubId>,
@@ -311,7 +313,7 @@ mod tests {
         assert!(pull::is_recovery_needed(lifecycle).unwrap(), "a restart must finish the recovery");
 
         mark_recovery_start(lifecycle, TreeSize(7)).unwrap();
-        schedule_fetch(lifecycle, TreeSize(9)).unwrap();
+        schedule_lost_envelope_fetch(lifecycle, TreeSize(9)).unwrap();
         assert_eq!(load_pending_range(&lifecycle.store).unwrap(), Some((3, 9)));
         assert!(!pull::is_recovery_needed(lifecycle).unwrap());
     }

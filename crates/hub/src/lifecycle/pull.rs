@@ -58,7 +58,7 @@ const RETRY: Duration = Duration::from_secs(3);
 const CLOCK_SKEW_S: u64 = 5;
 
 /// Records that this disk lost the whole log: it counts as complete only after enough hubs have answered.
-pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
+pub(crate) fn mark_whole_log_lost(store: &Store) -> Result<(), StoreError> {
     store.cursors.set_cursor(LOST, &[1])
 }
 
@@ -132,7 +132,7 @@ async fn retry_until_recovered(lifecycle: &Arc<LifecycleService>) -> bool {
             // Anything else, such as too few peers being connected, may pass.
             Err(error) => {
                 tracing::warn!(%error, "this log is not complete yet; trying again");
-                report_progress(lifecycle, Some(error.to_string()));
+                update_log_recovery_status(lifecycle, Some(error.to_string()));
             }
         }
 
@@ -149,7 +149,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     // Without any local copy, only the peers can tell how long the log was.
     let peers = fetch_peer_heads(lifecycle).await;
     if is_whole_log_lost(lifecycle)? {
-        require_quorum_and_copy(lifecycle, &peers)?;
+        require_quorum_and_log_replica(lifecycle, &peers)?;
     }
 
     // The head is stored before its leaves, so that no shorter log counts as complete later.
@@ -172,7 +172,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
-    own_envelopes::schedule_fetch(lifecycle, recovered_size)?;
+    own_envelopes::schedule_lost_envelope_fetch(lifecycle, recovered_size)?;
     Ok(())
 }
 
@@ -189,7 +189,7 @@ fn requeue_unsigned_leaves(lifecycle: &LifecycleService) -> Result<TreeSize, Sto
 }
 
 /// Fails unless enough hubs have answered, and at least one of them has a copy of the log.
-fn require_quorum_and_copy(lifecycle: &LifecycleService, peers: &PeerHeads) -> Result<(), PullError> {
+fn require_quorum_and_log_replica(lifecycle: &LifecycleService, peers: &PeerHeads) -> Result<(), PullError> {
     let needed = answers_needed(lifecycle.membership.snapshot().active_hubs().len());
     if peers.answers < needed {
         return Err(PullError::TooFewAnswers { answers: peers.answers, needed });
@@ -240,7 +240,7 @@ fn store_head(lifecycle: &LifecycleService, checkpoint: &SignedCheckpoint) -> Re
 
 /// Fetches from one peer after the other until the log reaches the stored head. Fails if it stays incomplete.
 async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHeads) -> Result<(), PullError> {
-    report_progress(lifecycle, None);
+    update_log_recovery_status(lifecycle, None);
 
     let mut last_error = PullError::NobodyAhead;
     for (hub, head) in peers.heads {
@@ -330,7 +330,7 @@ async fn fetch_leaves_from_peer(
         let download = async {
             while let Some(bytes) = packages.next().await? {
                 cresset_tasks::block_in_place(|| verify_and_store_package(lifecycle, hub, head, &bytes))?;
-                report_progress(lifecycle, None);
+                update_log_recovery_status(lifecycle, None);
             }
             Ok::<_, PullError>(())
         };
@@ -368,7 +368,7 @@ fn stored_head_size(lifecycle: &LifecycleService) -> TreeSize {
     lifecycle.store.logs.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
 }
 
-fn report_progress(lifecycle: &LifecycleService, trouble: Option<String>) {
+fn update_log_recovery_status(lifecycle: &LifecycleService, trouble: Option<String>) {
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id).unwrap_or_default();
     lifecycle.log.state.set_status(LogStatus::PullingBack { held, of: stored_head_size(lifecycle).max(held), trouble });
 }

@@ -23,8 +23,8 @@ enum Progress {
 }
 
 /// Begins to repair a store that an earlier release may have recovered. [`run_rebuild_loop`] continues, and retries after an error.
-pub(crate) fn rebuild_first_pages(lifecycle: &LifecycleService) {
-    if let Err(error) = rebuild_pages(lifecycle, PAGES_AT_START_MAX) {
+pub(crate) fn start_catalog_rebuild(lifecycle: &LifecycleService) {
+    if let Err(error) = rebuild_queued_log_pages(lifecycle, PAGES_AT_START_MAX) {
         tracing::warn!(%error, "the records of recovered publishes cannot be rebuilt yet");
     }
 }
@@ -45,9 +45,9 @@ pub(crate) async fn run_rebuild_loop(lifecycle: Arc<LifecycleService>) {
 }
 
 /// Rebuilds the rows of all of this hub's logs now.
-pub(crate) fn rebuild_all(lifecycle: &LifecycleService) -> Result<(), StoreError> {
+pub(crate) fn rebuild_catalog_from_own_logs(lifecycle: &LifecycleService) -> Result<(), StoreError> {
     rebuild_queue::reset_backfill_marker(&lifecycle.log)?;
-    rebuild_pages(lifecycle, usize::MAX)?;
+    rebuild_queued_log_pages(lifecycle, usize::MAX)?;
 
     // Whatever this leaves is done by `run_rebuild_loop`, also after the next start.
     if let Err(error) = rebuild_page_or_reapply_withdrawals(lifecycle) {
@@ -58,11 +58,11 @@ pub(crate) fn rebuild_all(lifecycle: &LifecycleService) -> Result<(), StoreError
 
 /// Whether the catalog has caught up with the log, as far as other hubs have given it back.
 pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
-    Ok(own_envelopes::last_search_result(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
+    Ok(own_envelopes::last_envelope_recovery_counts(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
 }
 
 fn rebuild_page_or_reapply_withdrawals(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
-    if rebuild_pages(lifecycle, 1)? {
+    if rebuild_queued_log_pages(lifecycle, 1)? {
         return Ok(Progress::More);
     }
 
@@ -73,7 +73,7 @@ fn rebuild_page_or_reapply_withdrawals(lifecycle: &LifecycleService) -> Result<P
 }
 
 /// Rebuilds up to `limit` pages, and returns whether there may be more.
-fn rebuild_pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError> {
+fn rebuild_queued_log_pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError> {
     rebuild_queue::enqueue_own_logs_once(&lifecycle.log)?;
 
     for _ in 0..limit {

@@ -77,7 +77,7 @@ pub async fn recover_hub(
     let openings = recover_openings(lifecycle, recovery_key).await?;
 
     report_progress("rebuilding the records of what was published");
-    cresset_tasks::block_in_place(|| rebuild::rebuild_all(lifecycle))?;
+    cresset_tasks::block_in_place(|| rebuild::rebuild_catalog_from_own_logs(lifecycle))?;
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
@@ -115,7 +115,7 @@ async fn wait_for_log(lifecycle: &LifecycleService, report_progress: &impl Fn(&s
 /// Waits for the result of the background search for this hub's envelopes.
 async fn wait_for_envelopes(lifecycle: &LifecycleService) -> Result<RecoveredEnvelopeCounts, StoreError> {
     let counts = loop {
-        match own_envelopes::last_search_result(lifecycle)? {
+        match own_envelopes::last_envelope_recovery_counts(lifecycle)? {
             Some(counts) => break counts,
             None => tokio::time::sleep(LOOK_PERIOD).await,
         }
@@ -290,7 +290,7 @@ fn verify_and_store_backup(
     };
 
     // Keep only the openings that hash to their leaves in the log.
-    let mut leaves = keep_matching_leaves(lifecycle, backup.leaves);
+    let mut leaves = retain_backups_matching_log(lifecycle, backup.leaves);
     // The backup was itself logged by a leaf. That leaf's opening is in the envelope, not in the list, so add it,
     // with its statements for the auditor.
     let audit = Backup::slot_audit(payload, &opening);
@@ -311,7 +311,7 @@ async fn fetch_backup(lifecycle: &LifecycleService, hub: HubId, candidate: &Back
 }
 
 /// Drops the backed-up openings that do not match the log.
-fn keep_matching_leaves(lifecycle: &LifecycleService, mut leaves: Vec<BackedUpLeaf>) -> Vec<BackedUpLeaf> {
+fn retain_backups_matching_log(lifecycle: &LifecycleService, mut leaves: Vec<BackedUpLeaf>) -> Vec<BackedUpLeaf> {
     leaves.retain(|leaf| match lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index) {
         Ok(entry) if matches_logged_leaf(lifecycle, &entry.leaf, leaf) => true,
         _ => {

@@ -98,8 +98,8 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
     // Ask policy again which hub gets which part; the answer is a plan. Drop the plans that now reach no hub,
     // unless the original was also only stored here.
     let parsed = ParsedObject { object, warnings: Vec::new() };
-    let mut plans =
-        publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(classify_publish_error)?;
+    let mut plans = publish::plan_already_marked_object(&lifecycle.publisher, parsed, &parameters)
+        .map_err(classify_publish_error)?;
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
 
     // Reuse the original salt seed. Otherwise the root hash changes, and recipients see two contents for one version.

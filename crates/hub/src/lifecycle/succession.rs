@@ -73,7 +73,7 @@ async fn create_next_generation(
 
     // The new log gets the next name (origin), and signing keys for its first key period, number 0.
     let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
-    let names = log_keys::names_for_period(&origin, 0)?;
+    let names = log_keys::key_names_for_period(&origin, 0)?;
     let new_keys = cresset_tasks::block_in_place(|| log_keys::ensure_log_keys(keys, &names))?;
 
     // The prologue links the new log to the end of the old one.
@@ -116,7 +116,7 @@ fn sign_succession_request(
 }
 
 /// Returns once the roster lists the requested next log generation.
-pub async fn wait_until_listed(lifecycle: &LifecycleService) {
+pub async fn wait_for_next_generation_listing(lifecycle: &LifecycleService) {
     let mut changes = lifecycle.membership.subscribe();
     loop {
         let roster = changes.borrow_and_update().roster.clone();
@@ -153,7 +153,7 @@ async fn find_last_common_tree(lifecycle: &Arc<LifecycleService>) -> Result<(Tre
 
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         if let Ok(Some(head)) = gate::fetch_own_head_from(&lifecycle.sync, peer.hub).await {
-            match common_prefix::find_common_size(lifecycle, peer.hub, &head, size).await {
+            match common_prefix::find_common_log_prefix_size(lifecycle, peer.hub, &head, size).await {
                 Ok(common) => size = common,
                 // Treat it as not connected: one hub must not be able to block another.
                 Err(error @ CommonPrefixError::NoAnswer(_)) => {

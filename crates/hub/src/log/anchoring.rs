@@ -54,7 +54,7 @@ impl LogConfirmations {
     }
 
     /// Other Member States that confirm a leaf.
-    pub fn confirming_states(&self, index: LeafIndex) -> impl Iterator<Item = Country> {
+    pub fn countries_confirming_leaf(&self, index: LeafIndex) -> impl Iterator<Item = Country> {
         self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
     }
 
@@ -72,7 +72,7 @@ impl LogConfirmations {
     }
 
     /// The anchoring level of a leaf, as reported to clients.
-    pub fn client_level(&self, index: LeafIndex) -> AnchoringLevel {
+    pub fn client_facing_anchoring_level(&self, index: LeafIndex) -> AnchoringLevel {
         match self.anchoring_level(index) {
             None => AnchoringLevel::Held,
             Some(Anchoring::Pending) => AnchoringLevel::Pending,
@@ -86,7 +86,7 @@ impl LogConfirmations {
         if self.frozen_at.is_some_and(|size| index.0 >= size) {
             return None;
         }
-        Some(match self.confirming_states(index).count() {
+        Some(match self.countries_confirming_leaf(index).count() {
             0 if self.signed > index.0 => Anchoring::Signed,
             0 => Anchoring::Pending,
             _ if self.others < MAJORITY_STATES_MIN => Anchoring::Any,

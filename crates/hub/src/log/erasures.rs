@@ -52,9 +52,9 @@ pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), Sto
 fn reapply_logged_erasure(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     match entry.leaf.kind {
         // The owner's own copy stays until an ERASE names it.
-        LeafKind::Withdraw => erase_target(local, entry, None),
+        LeafKind::Withdraw => erase_referenced_leaf_content(local, entry, None),
         LeafKind::Erase => match read_erased_extent(local, entry) {
-            Some(extent) => erase_target(local, entry, Some(extent)),
+            Some(extent) => erase_referenced_leaf_content(local, entry, Some(extent)),
             None => Ok(()),
         },
         _ => Ok(()),
@@ -70,13 +70,17 @@ fn read_erased_extent(local: &LocalLog, entry: &Entry) -> Option<ErasedExtent> {
 }
 
 /// Deletes the envelope of the leaf that `entry` names by its hash, and as much else of it as `extent` says.
-fn erase_target(local: &LocalLog, entry: &Entry, extent: Option<ErasedExtent>) -> Result<(), StoreError> {
+fn erase_referenced_leaf_content(
+    local: &LocalLog,
+    entry: &Entry,
+    extent: Option<ErasedExtent>,
+) -> Result<(), StoreError> {
     let Some(target) = local.store.logs.index_of(&local.id, &NodeHash(entry.leaf.binding.0))? else { return Ok(()) };
     let leaf = local.store.logs.entry(&local.id, target)?.leaf;
     local.store.envelopes.erase_envelopes(&[HeaderDigest(leaf.binding.0)])?;
 
     if let Some(extent) = extent {
-        erase_objects(local, target)?;
+        erase_version_copies_at_leaf(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
             opening_journal::remove_opening_of_leaf(local, &leaf.hash())?;
             local.store.logs.erase_opening(&local.id, target)?;
@@ -101,7 +105,7 @@ pub(crate) fn find_version_at_leaf(
 }
 
 /// Erases every copy of the version that a leaf names.
-fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
+fn erase_version_copies_at_leaf(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
     let Some((uuid, version)) = find_version_at_leaf(&local.store, &local.id, target)? else { return Ok(()) };
     for record in local.store.catalog.object_records(&uuid)? {
         if record.object.log == local.id

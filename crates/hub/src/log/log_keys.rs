@@ -8,7 +8,7 @@ use cresset_token::csr::HubKeyNames;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 /// Names of the keys of a log's n-th period, counted from 0 as the roster lists them.
-pub fn names_for_period(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreError> {
+pub fn key_names_for_period(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreError> {
     let standard = HubKeyNames::standard()?;
     let suffix = match (origin.generation(), period) {
         (1, 0) => return Ok(LogKeyNames { p384: standard.log_p384, ml_dsa_65: standard.log_ml_dsa }),
@@ -24,7 +24,7 @@ pub fn find_signing_periods(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<S
     let mut held = Vec::new();
     let Ok(origin) = Origin::parse(&log.origin) else { return Ok(held) };
     for (number, period) in log.keys.iter().enumerate() {
-        let names = names_for_period(&origin, number)?;
+        let names = key_names_for_period(&origin, number)?;
         if load_public_keys(keys, &names)?.is_some_and(|public| public == period.keys) {
             held.push(SigningPeriod { period: period.clone(), names });
         }
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn no_two_periods_share_a_name() {
         let name = |generation, period| {
-            let names = names_for_period(&Origin::new("at.hub.example", generation).unwrap(), period).unwrap();
+            let names = key_names_for_period(&Origin::new("at.hub.example", generation).unwrap(), period).unwrap();
             format!("{} {}", names.p384.as_str(), names.ml_dsa_65.as_str())
         };
         assert_eq!(name(1, 0), "log-p384 log-ml-dsa");

@@ -107,7 +107,7 @@ pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot
     let acknowledged = find_start_of_acknowledged_backups(local, slot)?..covered.0;
     let now = local.now();
 
-    remove_if(local, |journaled| {
+    remove_matching_openings(local, |journaled| {
         let Some(index) = logs.index_of(&local.id, &journaled.leaf)? else {
             return Ok(now.0.saturating_sub(journaled.time.0) > UNLOGGED_SECONDS_MAX);
         };
@@ -121,7 +121,7 @@ pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot
 
 /// Drops the opening of an erased leaf.
 pub(super) fn remove_opening_of_leaf(local: &LocalLog, leaf: &NodeHash) -> Result<(), StoreError> {
-    remove_if(local, |kept| Ok(kept.leaf == *leaf))
+    remove_matching_openings(local, |kept| Ok(kept.leaf == *leaf))
 }
 
 /// The index after which one hub has acknowledged every backup before `slot`.
@@ -145,7 +145,7 @@ fn find_start_of_acknowledged_backups(local: &LocalLog, slot: LeafIndex) -> Resu
     Ok(lowest)
 }
 
-fn remove_if(
+fn remove_matching_openings(
     local: &LocalLog,
     is_obsolete: impl Fn(&JournaledOpening) -> Result<bool, StoreError>,
 ) -> Result<(), StoreError> {

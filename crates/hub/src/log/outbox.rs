@@ -90,7 +90,7 @@ impl ObjectDeliveries {
 pub(crate) fn complete_delivery(local: &LocalLog, number: QueueNumber, delivery: &Delivery) -> Result<(), StoreError> {
     if find_delivered_object(local, delivery)?.is_some()
         && let Some(index) = delivery.index
-        && let Some((_, _, digest)) = find_leaf(local, index, &delivery.body)
+        && let Some((_, _, digest)) = find_leaf_binding_header(local, index, &delivery.body)
     {
         local.store.cursors.set_cursor(&format!("{DELIVERED}{digest}"), &delivery.body)?;
     }
@@ -103,7 +103,11 @@ pub(crate) fn load_delivered_header(local: &LocalLog, digest: &HeaderDigest) -> 
 }
 
 /// The leaf that binds a header: in the log that this hub writes, or in a generation before.
-pub(crate) fn find_leaf(local: &LocalLog, index: LeafIndex, header: &[u8]) -> Option<(LogId, Leaf, HeaderDigest)> {
+pub(crate) fn find_leaf_binding_header(
+    local: &LocalLog,
+    index: LeafIndex,
+    header: &[u8],
+) -> Option<(LogId, Leaf, HeaderDigest)> {
     let roster = local.membership.snapshot().roster.clone();
     roster.hub(&local.me)?.logs.iter().rev().find_map(|log| {
         let leaf = local.store.logs.entry(&log.id, index).ok()?.leaf;
@@ -115,7 +119,7 @@ pub(crate) fn find_leaf(local: &LocalLog, index: LeafIndex, header: &[u8]) -> Op
 /// The object that a delivery carries; `None` for backups, contact cards and destroyed content.
 fn find_delivered_object(local: &LocalLog, delivery: &Delivery) -> Result<Option<ObjectUuid>, StoreError> {
     let Some(index) = delivery.index else { return Ok(None) };
-    let Some((log, _, digest)) = find_leaf(local, index, &delivery.body) else { return Ok(None) };
+    let Some((log, _, digest)) = find_leaf_binding_header(local, index, &delivery.body) else { return Ok(None) };
     if local.store.envelopes.is_erased(&digest)? {
         return Ok(None);
     }

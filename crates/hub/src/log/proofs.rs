@@ -33,7 +33,7 @@ impl<'a> CoveringCheckpoints<'a> {
 
     /// Returns a leaf with its commitment opening, and adds a checkpoint that covers it. `None` if that is not possible yet: a
     /// direct delivery can arrive before its leaf, and a mirror can lag behind its checkpoint.
-    pub fn prove_leaf(
+    pub fn load_leaf_and_add_checkpoint(
         &mut self,
         log: LogId,
         index: LeafIndex,
@@ -76,7 +76,8 @@ impl<'a> CoveringCheckpoints<'a> {
         let first = append_and_await_signature(local, leaves)?;
         let mut logged = Vec::new();
         for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
-            logged.push(self.prove_leaf(local.id, index, opening)?.ok_or_else(unsigned_error)?);
+            logged
+                .push(self.load_leaf_and_add_checkpoint(local.id, index, opening)?.ok_or_else(log_not_signing_error)?);
         }
         Ok(logged)
     }
@@ -104,11 +105,11 @@ fn append_and_await_signature(local: &LocalLog, leaves: Vec<NewLeaf>) -> Result<
         AppendResponse::Signed { first, .. } => Ok(first),
         AppendResponse::Busy => Err(ServiceError::busy()),
         AppendResponse::Refused(error) => Err((&*error).into()),
-        _ => Err(unsigned_error()),
+        _ => Err(log_not_signing_error()),
     }
 }
 
-fn unsigned_error() -> ServiceError {
+fn log_not_signing_error() -> ServiceError {
     ServiceError::retryable_error("this hub is not signing its log at the moment")
         .with_hint("`cresset status` says why")
 }

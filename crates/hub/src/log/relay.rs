@@ -34,7 +34,7 @@ pub(crate) fn may_gossip(local: &LocalLog, relay: RelayScope) -> bool {
     }
 }
 
-pub(crate) fn may_fetch(local: &LocalLog, relay: RelayScope) -> bool {
+pub(crate) fn may_fetch_envelope(local: &LocalLog, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
     let european = snapshot.roster.hub(&local.me).is_some_and(|hub| hub.jurisdiction.is_eea());
     !local.leaving.is_requested() && (relay == RelayScope::Members || european)

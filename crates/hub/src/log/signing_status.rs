@@ -56,7 +56,7 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
             "closed: another node signed this log with the same keys (size {size}); stop one of them, then restart this one"
         ),
         LogStatus::Unaccounted { size } => {
-            let waiting = describe_first_confirmation(local);
+            let waiting = describe_pending_gate_approval(local);
             format!(
                 "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
                  let two users say with `cresset gate open` that it was never released{waiting}"
@@ -74,7 +74,7 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
 }
 
 /// Names the user who has already confirmed opening the gate. Empty if there is none.
-fn describe_first_confirmation(local: &LocalLog) -> String {
+fn describe_pending_gate_approval(local: &LocalLog) -> String {
     match local.state.gate_approvals.pending_approval(local.now()) {
         Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
         None => String::new(),

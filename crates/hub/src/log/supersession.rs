@@ -37,7 +37,7 @@ pub(crate) fn build_leaf(
         target_log: (target.log != *maker.log).then_some(target.log),
         reason: WithdrawCode(CLASS),
     };
-    let record = blind_with_secret(&share, &secret);
+    let record = derive_blinded_record(&share, &secret);
 
     let maker = LeafMaker { urgent: true, ..*maker };
     let leaf = match store.logs.entry(&target.log, target.index)?.leaf.kind {
@@ -48,7 +48,7 @@ pub(crate) fn build_leaf(
 }
 
 /// Derives the blindings from the view's own, so that a holder of the view can rebuild and recognise the leaf.
-fn blind_with_secret(share: &WithdrawShare, secret: &Blinding) -> BlindedRecord {
+fn derive_blinded_record(share: &WithdrawShare, secret: &Blinding) -> BlindedRecord {
     let blinding = |number: u8| Blinding::new(domain::WITHDRAW.digest(&[secret.as_bytes(), REASON, &[number]]));
     let audit = AuditPart { r2: blinding(2), audit: REASON.to_vec() };
     let opening = Opening { r: blinding(1), share: share.to_bytes(), inner_mac: audit.inner_mac() };
@@ -61,6 +61,6 @@ pub(crate) fn idempotency_key(target: &NodeHash) -> PublishKey {
 }
 
 /// The idempotency key of the leaf that withdraws a view. A superseded view can still be withdrawn in every class.
-pub(crate) fn withdrawal_key(target: &NodeHash, class: WithdrawReason) -> PublishKey {
+pub(crate) fn withdrawal_idempotency_key(target: &NodeHash, class: WithdrawReason) -> PublishKey {
     PublishKey(domain::LOG.digest(&[b"withdraw", &target.0, &[class as u8]]))
 }

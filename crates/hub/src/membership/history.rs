@@ -20,14 +20,17 @@ pub(crate) struct HistoryRequest {
 }
 
 /// The grants in force. Those for founding members and new groups are left out, because nothing precedes them.
-pub(super) fn collect_requests(chain: &RosterChain, groups: &BTreeMap<GroupId, GroupDocument>) -> Vec<HistoryRequest> {
-    let mut requests = collect_member_requests(chain);
-    requests.extend(collect_group_requests(chain, groups).into_values());
+pub(super) fn collect_history_grants(
+    chain: &RosterChain,
+    groups: &BTreeMap<GroupId, GroupDocument>,
+) -> Vec<HistoryRequest> {
+    let mut requests = collect_member_history_grants(chain);
+    requests.extend(collect_group_history_grants(chain, groups).into_values());
     requests
 }
 
 /// The grants for new members. Hubs that joined in the same version, with history from the same date, share one.
-fn collect_member_requests(chain: &RosterChain) -> Vec<HistoryRequest> {
+fn collect_member_history_grants(chain: &RosterChain) -> Vec<HistoryRequest> {
     let current = chain.effective();
 
     let mut admitted = BTreeMap::<_, BTreeSet<HubId>>::new();
@@ -43,7 +46,7 @@ fn collect_member_requests(chain: &RosterChain) -> Vec<HistoryRequest> {
 }
 
 /// The latest grant for each sharing group.
-fn collect_group_requests(
+fn collect_group_history_grants(
     chain: &RosterChain,
     groups: &BTreeMap<GroupId, GroupDocument>,
 ) -> BTreeMap<GroupId, HistoryRequest> {

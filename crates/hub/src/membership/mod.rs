@@ -117,7 +117,7 @@ impl Membership {
         PeerRosterState { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
     }
 
-    pub(crate) fn record_agreement(&self, hub: HubId, version: RosterVersion) {
+    pub(crate) fn record_peer_roster_confirmation(&self, hub: HubId, version: RosterVersion) {
         self.agreeing.lock().insert(hub, version);
     }
 
@@ -247,7 +247,7 @@ impl Membership {
     }
 
     /// Checks a version that nobody has signed yet as the successor of what is in force.
-    pub fn check_unsigned(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
+    pub fn validate_unsigned_roster(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
         self.state.lock().chain.check_unsigned(body, now)
     }
 
@@ -268,7 +268,7 @@ impl Membership {
     pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
-        next.suspensions.retain(|known| !can_forget(known, now));
+        next.suspensions.retain(|known| !has_suspension_cooldown_elapsed(known, now));
 
         let (accepted, first_refusal) = add_new_suspensions(&mut next, &state.suspensions, statements, now);
         if !accepted.is_empty() {
@@ -398,7 +398,7 @@ fn verify_and_add_suspension(
 }
 
 /// Whether a suspension is too old to stop the officer from issuing another.
-fn can_forget(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
+fn has_suspension_cooldown_elapsed(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
     now.0.saturating_sub(suspension.body().issued.0) >= SUSPENSION_INTERVAL_SECONDS
 }
 

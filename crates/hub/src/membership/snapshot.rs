@@ -91,7 +91,7 @@ impl MembershipSnapshot {
 
     /// Whether a hub that has this roster admits objects of an origin. An officer's suspension cuts the origin off, but does not
     /// affect what it has delivered before.
-    pub fn admits_from(&self, origin: &HubId) -> bool {
+    pub fn admits_objects_from_hub(&self, origin: &HubId) -> bool {
         self.roster.is_active(origin)
     }
 
@@ -113,7 +113,7 @@ impl MembershipSnapshot {
     }
 
     /// Groups that list a hub but exclude it because of where it keeps its post-quantum keys.
-    pub(crate) fn groups_refusing(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
+    pub(crate) fn groups_rejecting_hub_key_storage(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
         let refuses = |group: &&GroupDocument| group.members.contains(&hub.id) && group.refuses(hub);
         self.groups.values().filter(refuses).map(|group| group.id).collect()
     }
@@ -142,7 +142,7 @@ pub(super) fn build_snapshot(
         directory: Arc::new(directory),
 
         // Which late joiners are entitled to older objects.
-        history: history::collect_requests(&state.chain, &groups),
+        history: history::collect_history_grants(&state.chain, &groups),
         groups,
         associates: state.chain.associates(),
         barred: state.blocked_hubs(now),

@@ -397,7 +397,7 @@ fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
 fn what_is_known_is_confirmed_by_another_hub_than_the_one_it_is_about() {
     let scene = scene();
     let membership = scene.open(NOW);
-    membership.record_agreement(scene.other, membership.snapshot().roster.version());
+    membership.record_peer_roster_confirmation(scene.other, membership.snapshot().roster.version());
     assert!(!membership.is_confirmed_by_other_than(&scene.other), "its own word does not count");
     assert!(membership.is_confirmed_by_other_than(&scene.me));
 }

@@ -36,16 +36,16 @@ pub(super) fn find_owed_updates(publisher: &Publisher, changes: &[Change]) -> Re
 }
 
 /// Brings the rows of one hub in line with `updates`.
-pub(super) fn update_rows(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
+pub(super) fn sync_hub_update_queue(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
     // Most hubs have no rows, which spares a bulk import one look-up for each object.
     let has_rows = !updates.is_empty() && !load_page(store, hub, 1)?.is_empty();
 
     let mut changes = Vec::new();
     for update in updates {
         if update.hubs.contains(hub) {
-            changes.push((row_name(hub, &update.uuid), Some(Vec::new())));
-        } else if has_rows && store.cursors.cursor(&row_name(hub, &update.uuid))?.is_some() {
-            changes.push((row_name(hub, &update.uuid), None));
+            changes.push((missed_update_row_key(hub, &update.uuid), Some(Vec::new())));
+        } else if has_rows && store.cursors.cursor(&missed_update_row_key(hub, &update.uuid))?.is_some() {
+            changes.push((missed_update_row_key(hub, &update.uuid), None));
         }
     }
 
@@ -57,7 +57,7 @@ pub(super) fn update_rows(store: &Store, hub: &HubId, updates: &[OwedUpdate]) ->
 
 /// Takes objects out of a hub's queue.
 pub(super) fn remove(store: &Store, hub: &HubId, objects: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
-    store.cursors.change_cursors(objects.iter().map(|uuid| (row_name(hub, uuid), None)))
+    store.cursors.change_cursors(objects.iter().map(|uuid| (missed_update_row_key(hub, uuid), None)))
 }
 
 /// The first `limit` objects of a hub's queue.
@@ -66,6 +66,6 @@ pub(super) fn load_page(store: &Store, hub: &HubId, limit: usize) -> Result<BTre
     Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
 }
 
-fn row_name(hub: &HubId, uuid: &ObjectUuid) -> String {
+fn missed_update_row_key(hub: &HubId, uuid: &ObjectUuid) -> String {
     format!("{ROWS}{hub}/{}", uuid.hyphenated())
 }

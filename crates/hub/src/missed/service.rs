@@ -37,7 +37,7 @@ pub struct MissedUpdateService {
 impl MissedUpdateService {
     pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
         // This must precede the first publish, but must not keep a hub with a full disk from starting.
-        if let Err(error) = resend::record_upgrade_point(&publisher) {
+        if let Err(error) = resend::record_log_sizes_at_upgrade(&publisher) {
             tracing::warn!(%error, "missed versions are not sent until the store can be written");
         }
 
@@ -89,7 +89,7 @@ impl MissedUpdateService {
     }
 
     /// Updates the states in a report that was made before a block or the emergency stop was lifted.
-    pub fn refresh_states(&self, report: &mut [MissedUpdates]) {
+    pub fn refresh_report_sending_states(&self, report: &mut [MissedUpdates]) {
         let snapshot = self.publisher.membership().snapshot();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
             if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain) {
@@ -122,7 +122,7 @@ impl MissedUpdateService {
                     _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
                 },
                 Err(error) => {
-                    log_changed_reason(&error, &mut last_error);
+                    log_error_if_changed(&error, &mut last_error);
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
             }
@@ -133,7 +133,7 @@ impl MissedUpdateService {
     pub fn queue_and_send_next_page(&self) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
-        resend::record_upgrade_point(publisher)?;
+        resend::record_log_sizes_at_upgrade(publisher)?;
 
         // After a restore, the log may have later versions and releases than the catalog.
         if !publisher.log().writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
@@ -149,20 +149,20 @@ impl MissedUpdateService {
 
         let snapshot = publisher.membership().snapshot();
         for hub in snapshot.roster.hubs().iter().filter(|hub| snapshot.may_receive(&hub.id)) {
-            has_more |= self.send_page(&hub.id, &snapshot)?;
+            has_more |= self.send_next_missed_updates(&hub.id, &snapshot)?;
         }
         Ok(has_more)
     }
 
     fn update_hub_queues(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
         for hub in self.publisher.membership().snapshot().roster.hubs() {
-            queue::update_rows(self.publisher.store(), &hub.id, updates)?;
+            queue::sync_hub_update_queue(self.publisher.store(), &hub.id, updates)?;
         }
         Ok(())
     }
 
     /// Works off the start of a hub's queue, and returns whether there was anything.
-    fn send_page(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
+    fn send_next_missed_updates(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
         let objects = queue::load_page(publisher.store(), hub, STEP_OBJECTS)?;
         if objects.is_empty() {
@@ -184,7 +184,7 @@ impl MissedUpdateService {
     /// shows every version in its log, and the membership is still `snapshot`.
     fn catch_up_and_check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
         let publisher = &self.publisher;
-        publisher.object_locks().wait_for_current();
+        publisher.object_locks().wait_for_running_publishes();
         publisher.check_may_publish()?;
         publisher.check_ready().map_err(ServiceError::retryable_error)?;
         if !publisher.store().queued_entries(LeafKind::Private)?.is_empty() {
@@ -203,7 +203,7 @@ impl MissedUpdateService {
 }
 
 /// Logs why a step failed, but only when the reason changes, because the step is retried every second.
-fn log_changed_reason(error: &ServiceError, last_reason: &mut String) {
+fn log_error_if_changed(error: &ServiceError, last_reason: &mut String) {
     if error.message != *last_reason {
         tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
         last_reason.clone_from(&error.message);

@@ -115,7 +115,7 @@ fn try_apply_required_policy(policy: &PolicyService, write_guard: &PolicyWriteGu
     let known = policy.current_engine();
     let engine = if selection.has_digests(known.bundles()) { known } else { Arc::new(selection.build_engine()?) };
     if !selection::is_last_logged_policy(&policy.store, &policy.log.id, &engine)? {
-        return log_and_activate(policy, write_guard, &selection, engine, policy.log.now());
+        return log_and_activate_policy(policy, write_guard, &selection, engine, policy.log.now());
     }
     activate_policy(policy, &selection, engine);
     Ok(())
@@ -124,7 +124,7 @@ fn try_apply_required_policy(policy: &PolicyService, write_guard: &PolicyWriteGu
 /// Switches the hub to a new sharing policy, compiled as `engine`. The change is logged first, so that an auditor
 /// can tell under which policy each decision was made. `_write_guard` proves that the caller holds the lock that
 /// keeps decisions out between the two steps.
-pub(super) fn log_and_activate(
+pub(super) fn log_and_activate_policy(
     policy: &PolicyService,
     _write_guard: &PolicyWriteGuard<'_>,
     selection: &PolicyBundleSelection,

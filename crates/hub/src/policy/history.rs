@@ -53,14 +53,14 @@ impl LoggedPolicyChange {
     }
 
     /// The highest bundle above the baseline; the national one if there is one.
-    pub(super) fn highest_bundle(&self) -> Option<&PolicyDigest> {
+    pub(super) fn top_layer_bundle_digest(&self) -> Option<&PolicyDigest> {
         self.bundles.get(1..)?.last()
     }
 
     /// The national bundle, if any. The bundle's own layer decides; otherwise a roster could disable a national policy by naming
     /// it. Rosters are consulted only if this disk lost the bundle.
     pub(super) fn find_national_bundle(&self, policy: &PolicyService) -> Result<Option<PolicyDigest>, StoreError> {
-        let Some(highest) = self.highest_bundle() else { return Ok(None) };
+        let Some(highest) = self.top_layer_bundle_digest() else { return Ok(None) };
         let is_national = match load_stored_bundle(&policy.store, highest)? {
             Some(bundle) => bundle.layer == Layer::National,
             None => !policy.membership.any_roster_names_policy(highest),
@@ -95,7 +95,7 @@ pub fn load_logged_and_queued_changes(store: &Store, log: &LogId) -> Result<Vec<
 }
 
 /// The size of a log, and whether a change may have been queued or logged since it had the size `known`.
-pub(super) fn check_for_changes(
+pub(super) fn detect_policy_changes_since(
     store: &Store,
     log: &LogId,
     known: Option<TreeSize>,

@@ -8,7 +8,7 @@ use cresset_provenance::StoreError;
 use thiserror::Error;
 
 use super::PolicyService;
-use super::change::log_and_activate;
+use super::change::log_and_activate_policy;
 use super::history::{self, LogGenerations, load_stored_bundle};
 use super::selection::{self, PolicyBundleSelection};
 use crate::error::{ErrorKind, ServiceError};
@@ -63,7 +63,7 @@ pub fn adopt_bundle(
 
     // Store the policy bundle before the log refers to it.
     selection::store_national_bundle(&policy.store, &bundle.digest(), &bytes)?;
-    log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
+    log_and_activate_policy(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
 }
 
@@ -140,7 +140,7 @@ pub fn roll_back(
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
 
-    log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
+    log_and_activate_policy(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(previous))
 }
 

@@ -94,7 +94,7 @@ fn load_national_bundle(
     membership: &Membership,
 ) -> Result<Option<PolicyBundle>, PolicyError> {
     let change = load_last_policy_change(store, log)?;
-    let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::highest_bundle) else { return Ok(None) };
+    let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::top_layer_bundle_digest) else { return Ok(None) };
     match load_stored_bundle(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
         // A roster names the missing bundle, so fetch it from peers. Only its content shows whether it is a national bundle.
@@ -126,7 +126,7 @@ pub(super) fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engin
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
 
     // If the newest national policy bundle was lost with the disk, the one before it restricts readers more than none does.
-    let highest = changes.iter().rev().map_while(LoggedPolicyChange::highest_bundle).find_map(load);
+    let highest = changes.iter().rev().map_while(LoggedPolicyChange::top_layer_bundle_digest).find_map(load);
     let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
     bundles.extend(earlier);
 
@@ -181,7 +181,7 @@ impl PolicyService {
     /// In a read-only process, loads the policy that the writer has put in force. After an error nothing may be served.
     pub fn reload(&self) -> Result<(), PolicyError> {
         let mut reloaded = self.reloaded.lock();
-        let (size, has_changed) = history::check_for_changes(&self.store, &self.log.id, reloaded.take())?;
+        let (size, has_changed) = history::detect_policy_changes_since(&self.store, &self.log.id, reloaded.take())?;
         if has_changed {
             let selection = load_required_bundles(&self.store, &self.log.id, &self.membership)?;
             if !selection.has_digests(self.current_engine().bundles()) {

@@ -94,7 +94,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
         selection::load_last_policy_change(&store, &id)
     };
     let expected = national(1).digest();
-    assert_eq!(next(log, 1).unwrap().unwrap().highest_bundle(), Some(&expected));
+    assert_eq!(next(log, 1).unwrap().unwrap().top_layer_bundle_digest(), Some(&expected));
     assert!(matches!(next(log, 2), Err(PolicyError::HistoryMissing(_))));
     assert!(matches!(next(LogId([9; 32]), 1), Err(PolicyError::HistoryMissing(_))));
 }

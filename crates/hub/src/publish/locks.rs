@@ -30,7 +30,7 @@ impl ObjectLocks {
     }
 
     /// Waits for the publishes that are under way now, but not for later ones.
-    pub(crate) fn wait_for_current(&self) {
+    pub(crate) fn wait_for_running_publishes(&self) {
         let mut taken = self.objects.lock();
         let mut awaited = taken.clone();
         while !awaited.is_empty() {

@@ -60,7 +60,7 @@ use crate::review::quality::report::QualityFindings;
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
 pub use self::intake::parsing::{parse_and_mark_single_object, parse_single_object_with_warnings};
-pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_as_marked};
+pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_already_marked_object};
 pub use self::plan::{approvals, imported};
 pub use api::drafts::DraftBase;
 pub use api::gateways::KnownVersion;

@@ -108,7 +108,7 @@ pub struct PublishedObject {
 
 impl PublishedObject {
     /// Whether publishing the object of this dry run would release or store anything.
-    pub fn has_effect(&self) -> bool {
+    pub fn would_release_or_store(&self) -> bool {
         self.hubs.iter().any(|hub| !hub.released.is_empty())
             || self.not_released.as_ref().is_some_and(|why| why.kept_here)
     }

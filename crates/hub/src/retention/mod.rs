@@ -212,11 +212,15 @@ impl RetentionService {
         if !is_wholly_expired && !self.republish_unexpired_units(uuid, now)? {
             return Ok(false);
         }
-        self.withdraw_outliving_versions(&current, now)
+        self.withdraw_if_earlier_versions_unexpired(&current, now)
     }
 
     /// Withdraws an expired version with all earlier ones, if any of those has not expired. Returns whether it did.
-    fn withdraw_outliving_versions(&self, current: &ObjectRecord, now: UnixSeconds) -> Result<bool, ServiceError> {
+    fn withdraw_if_earlier_versions_unexpired(
+        &self,
+        current: &ObjectRecord,
+        now: UnixSeconds,
+    ) -> Result<bool, ServiceError> {
         let uuid = &current.object.uuid;
         let outlives_current = |record: &ObjectRecord| {
             record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)

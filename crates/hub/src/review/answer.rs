@@ -68,7 +68,7 @@ pub fn apply_answer(
     let mut corrected = correct_document(format, case, native, parsed, answer, &mut entry)?
         .unwrap_or_else(|| CorrectedDocument { native: native.to_vec(), at_the_source: String::new() });
 
-    assign_version(queue, format, object, &mut corrected, &mut entry)?;
+    assign_corrected_version(queue, format, object, &mut corrected, &mut entry)?;
     let version = ObjectVersion(entry.version);
 
     let remembered = plan_remembered_answers_update(queue, &object.uuid, entry)?;
@@ -133,7 +133,7 @@ fn plan_remembered_answers_update(
 /// Chooses the version under which an object is published after a reviewer has corrected it, and sets it in
 /// `entry`, the hub's record of the reviewer's answer. If the version has to be raised, it is also written into the
 /// `corrected` document, where the format allows.
-fn assign_version(
+fn assign_corrected_version(
     queue: &ReviewQueue,
     format: &dyn Format,
     object: &CtiObject,

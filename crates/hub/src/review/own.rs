@@ -103,7 +103,8 @@ pub fn open_review_cases(
         _prefetch = queue.store.prefetch_cursors(rows);
 
         for candidate in batch {
-            if let Some(case) = plan_case_changes(queue, candidate, parameters, operator, &mut resolved)? {
+            if let Some(case) = build_case_and_resolve_previous(queue, candidate, parameters, operator, &mut resolved)?
+            {
                 new_cases.insert(candidate.plan.object, (case, candidate));
             }
         }
@@ -116,7 +117,7 @@ pub fn open_review_cases(
 /// Decides whether an object being published needs a new review case: an entry in the queue of questions that only
 /// a person can answer. Returns that case, if any. If the object's open case is now obsolete, it is added to
 /// `resolved`. Nothing is written here.
-fn plan_case_changes(
+fn build_case_and_resolve_previous(
     queue: &ReviewQueue,
     candidate: &ReviewCandidate<'_>,
     parameters: &PublishParameters,
@@ -138,7 +139,7 @@ fn plan_case_changes(
     }
 
     // Collect its open questions. A case that replaces another keeps that one's age.
-    let distribution = find_distribution_question(queue, candidate, operator);
+    let distribution = find_distribution_needing_review(queue, candidate, operator);
     let opened_at = previous.as_ref().map(|(_, case)| case.since);
     let case = build_case(queue, candidate, parameters, distribution, opened_at);
     let Some((number, previous)) = previous else { return Ok(case) };
@@ -163,7 +164,7 @@ fn is_same_or_later_stored(queue: &ReviewQueue, uuid: &ObjectUuid, version: Obje
 
 /// The MISP distribution to ask about. That is done only for operators' files: accounts choose their own, and MISP
 /// servers have many such events.
-fn find_distribution_question(
+fn find_distribution_needing_review(
     queue: &ReviewQueue,
     candidate: &ReviewCandidate<'_>,
     operator: Option<u32>,

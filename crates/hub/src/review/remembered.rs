@@ -39,13 +39,13 @@ pub(super) struct RememberedAnswer {
 
 impl RememberedAnswers {
     pub(super) fn load(store: &Store, uuid: &ObjectUuid) -> Result<Self, StoreError> {
-        let Some(row) = store.cursors.cursor(&row_name(uuid))? else { return Ok(Self::default()) };
+        let Some(row) = store.cursors.cursor(&review_answers_row_name(uuid))? else { return Ok(Self::default()) };
         minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
     }
 
     /// Replaces the object's stored answers.
     pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        store.cursors.set_cursor(&row_name(uuid), &cresset_protocol::codec::encode(self))
+        store.cursors.set_cursor(&review_answers_row_name(uuid), &cresset_protocol::codec::encode(self))
     }
 
     /// Pairs each object with the answers that apply to it, and sets the version that they assigned.
@@ -55,7 +55,8 @@ impl RememberedAnswers {
     ) -> Result<Vec<(ParsedObject, Self)>, StoreError> {
         let mut all = Vec::with_capacity(objects.len());
         for chunk in objects.chunks_mut(PREFETCHED) {
-            let _prefetch = store.prefetch_cursors(chunk.iter().map(|parsed| row_name(&parsed.object.uuid)));
+            let _prefetch =
+                store.prefetch_cursors(chunk.iter().map(|parsed| review_answers_row_name(&parsed.object.uuid)));
             for ParsedObject { object, .. } in chunk {
                 let mut answers = Self::load(store, &object.uuid)?;
                 if let Some(entry) = answers.0.iter().rfind(|entry| entry.stated_version == Some(object.version.0)) {
@@ -96,7 +97,7 @@ impl RememberedAnswers {
     }
 }
 
-fn row_name(uuid: &ObjectUuid) -> String {
+fn review_answers_row_name(uuid: &ObjectUuid) -> String {
     format!("review-answers/{}", uuid.hyphenated())
 }
 

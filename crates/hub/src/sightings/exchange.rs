@@ -61,7 +61,12 @@ pub(super) struct RecentAudiences(BTreeMap<(RosterDigest, BTreeSet<HubId>), Unix
 
 impl RecentAudiences {
     /// Whether this audience fits the hourly limit.
-    pub(super) fn try_admit(&mut self, roster: RosterDigest, hubs: &BTreeSet<HubId>, now: UnixSeconds) -> bool {
+    pub(super) fn admit_within_hourly_limit(
+        &mut self,
+        roster: RosterDigest,
+        hubs: &BTreeSet<HubId>,
+        now: UnixSeconds,
+    ) -> bool {
         self.0.retain(|_, since| now.0 < since.0.saturating_add(HOUR_S));
         let audience = (roster, hubs.clone());
         let fits = self.0.contains_key(&audience) || self.0.len() < AUDIENCES_MAX;
@@ -145,7 +150,7 @@ impl ForwardingRound {
         // Each new audience may cost an encryption key. Those over the hourly limit wait for a later round.
         let roster = service.membership.snapshot().roster.digest();
         for (audience, sightings) in self.by_audience {
-            if !recent_audiences.try_admit(roster, &audience.hubs, service.log.now()) {
+            if !recent_audiences.admit_within_hourly_limit(roster, &audience.hubs, service.log.now()) {
                 continue;
             }
             for batch in sightings.chunks(BATCH_MAX) {
@@ -169,8 +174,11 @@ fn publish_and_mark_forwarded(
     // Release policy decides on each sighting, and may leave nothing to send.
     let addressing = Addressing { to: audience.hubs.clone(), only: true, ..Addressing::default() };
     let parameters = PublishParameters { addressing, ..PublishParameters::default() };
-    let mut planned =
-        publish::plan_as_marked(&service.publisher, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
+    let mut planned = publish::plan_already_marked_object(
+        &service.publisher,
+        ParsedObject { object, warnings: Vec::new() },
+        &parameters,
+    )?;
     planned.retain(|planned| !planned.plan.releases_nothing());
 
     for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
@@ -209,7 +217,7 @@ impl UnitRecipients {
     }
 
     /// The hubs that got the unit at this position of the decision table.
-    fn list_for_unit(&self, unit: usize) -> Vec<HubId> {
+    fn list_hubs_given_unit(&self, unit: usize) -> Vec<HubId> {
         let Some(class) = self.class_by_unit.get(unit) else { return Vec::new() };
         self.classes_by_hub.iter().filter(|(_, released)| released.contains(class)).map(|(hub, _)| *hub).collect()
     }
@@ -256,7 +264,8 @@ impl SightingRoutes {
     ) -> Result<Self, ServiceError> {
         let (record, releases) = PublishedVersion::load_newest_record_and_releases(&service.publisher, event)?;
         let tables = Vec::from_iter(releases.iter().map(|release| UnitRecipients::from_table(&release.table)));
-        let recipients = |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_for_unit(unit)));
+        let recipients =
+            |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_hubs_given_unit(unit)));
         Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })
     }
 

@@ -29,7 +29,12 @@ impl FalsePositives {
     }
 
     /// Adds the reports of a canonical value, for all organisations with the reader's rights.
-    pub fn add_to_sightings(&self, sightings: &mut AttributeSightings, reader: &Reader<'_>, value: &str) {
+    pub fn merge_value_reports_into_sightings(
+        &self,
+        sightings: &mut AttributeSightings,
+        reader: &Reader<'_>,
+        value: &str,
+    ) {
         for report in self.reports_for_value(value).iter().filter(|report| report.is_visible_to(reader)) {
             let false_positive = to_u32_seconds(report.reported.0).max(1);
             let times = LatestSightingTimes { false_positive, ..LatestSightingTimes::default() };
@@ -51,12 +56,16 @@ impl FalsePositives {
         value: &str,
     ) -> LatestSightingTimes {
         let mut sightings = AttributeSightings { common: sighted, ..AttributeSightings::default() };
-        self.add_to_sightings(&mut sightings, reader, value);
-        sightings.for_organisation(&reader.principal().organisation)
+        self.merge_value_reports_into_sightings(&mut sightings, reader, value);
+        sightings.latest_times_for_organisation(&reader.principal().organisation)
     }
 
     /// The UUIDs of the sightings that exclude an indicator's values for the reader.
-    pub fn find_excluding_sightings(&self, reader: &Reader<'_>, indicator: &Indicator) -> BTreeSet<ObjectUuid> {
+    pub fn find_sightings_excluding_indicator(
+        &self,
+        reader: &Reader<'_>,
+        indicator: &Indicator,
+    ) -> BTreeSet<ObjectUuid> {
         let values = canonical_values(indicator);
         let reports = values.iter().flat_map(|value| self.reports_for_value(value));
         reports.filter(|report| report.applies_to(reader)).map(|report| report.sighting).collect()
@@ -86,7 +95,7 @@ impl SightingService {
     }
 
     /// The objects that may have a value whose reports differ between two times, hidden ones included. Never to be served.
-    pub fn find_affected_objects(
+    pub fn find_objects_with_changed_reports(
         &self,
         before: &FalsePositives,
         after: &FalsePositives,

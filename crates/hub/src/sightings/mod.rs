@@ -98,7 +98,7 @@ pub fn find(store: &Store, name: &SightingName) -> Result<Option<ReportedSightin
 }
 
 /// Extracts the sightings from a received object. Empty if it is not a batch of sightings.
-pub fn extract_received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<ReportedSighting> {
+pub fn extract_received_sightings(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<ReportedSighting> {
     let marked = sightings::read(view).unwrap_or_default();
     let reported = marked.into_iter().map(|marked| ReportedSighting {
         sighting: marked.sighting,

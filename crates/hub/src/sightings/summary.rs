@@ -36,7 +36,7 @@ impl AttributeSightings {
     }
 
     /// The sightings that count for one organisation.
-    pub fn for_organisation(&self, organisation: &ObjectUuid) -> LatestSightingTimes {
+    pub fn latest_times_for_organisation(&self, organisation: &ObjectUuid) -> LatestSightingTimes {
         let mut times = self.disputes.get(organisation).copied().unwrap_or_default();
         times.merge(self.common);
         times
@@ -76,7 +76,7 @@ impl SightingService {
     ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
         let organisation = &reader.principal().organisation;
         let all = self.summarise_sightings_by_attribute(reader, handle, HiddenAttributes::Excluded)?.into_iter();
-        let own = all.map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)));
+        let own = all.map(|(attribute, sightings)| (attribute, sightings.latest_times_for_organisation(organisation)));
         Ok(own.filter(|(_, times)| *times != LatestSightingTimes::default()).collect())
     }
 
@@ -100,7 +100,7 @@ impl SightingService {
         hidden: HiddenAttributes,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
         let mut sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
-        remove_seen_with_hidden_times(&mut sightings, reader, handle, hidden)?;
+        remove_sightings_revealing_hidden_times(&mut sightings, reader, handle, hidden)?;
 
         // Keep the newest time of each kind. `decisions` caches policy's answers.
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
@@ -142,7 +142,7 @@ impl SightingService {
 }
 
 /// Removes the "seen" reports of attributes whose times the reader may not see.
-fn remove_seen_with_hidden_times(
+fn remove_sightings_revealing_hidden_times(
     sightings: &mut Vec<ReportedSighting>,
     reader: &Reader<'_>,
     handle: &ObjectHandle,
@@ -175,7 +175,7 @@ fn counts_for_reader(
         (SightingKind::Seen, SightingReporter::Account { .. }) => true,
         // Another hub's sighting has its own marking.
         (SightingKind::Seen, SightingReporter::Hub { hub, marking, .. }) => *decisions
-            .entry((*hub, marking.clone(), reader.decider.time_for_cache_key(reported.stored)))
+            .entry((*hub, marking.clone(), reader.decider.storage_time_if_clock_dependent(reported.stored)))
             .or_insert_with(|| reader.decider.may_count_sighting(hub, marking, reported.stored)),
         // Only local accounts can declare a false positive or an expiry.
         (_, SightingReporter::Account { .. }) => reported.authority != SightingAuthority::None,

@@ -125,7 +125,8 @@ async fn the_owner_passes_on_what_the_community_may_know() {
 fn few_sets_of_hubs_hear_of_sightings_within_an_hour() {
     let mut circles = RecentAudiences::default();
     let roster = RosterDigest([1; 32]);
-    let mut admitted = |at: u64, number: u8| circles.try_admit(roster, &[HubId([number; 16])].into(), UnixSeconds(at));
+    let mut admitted =
+        |at: u64, number: u8| circles.admit_within_hourly_limit(roster, &[HubId([number; 16])].into(), UnixSeconds(at));
     let first = (0..100).filter(|number| admitted(1_000, *number)).count();
     assert_eq!((first, admitted(4_599, 0), admitted(4_599, 99), admitted(4_600, 99)), (16, true, false, true));
 }

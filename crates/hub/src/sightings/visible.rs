@@ -46,7 +46,7 @@ impl SightingService {
             };
 
             // Ask policy once for each hub, marking and storage time.
-            let key = (*hub, marking.clone(), reader.decider.time_for_cache_key(reported.stored));
+            let key = (*hub, marking.clone(), reader.decider.storage_time_if_clock_dependent(reported.stored));
             let decide = || reader.decider.decide_sighting_access(hub, marking, reported.stored);
             if let Some(obligations) = decisions.entry(key).or_insert_with(decide) {
                 let is_attributable = !obligations.contains(&Obligation::StripAttribution);
@@ -62,7 +62,11 @@ impl SightingService {
     }
 
     /// The sightings of an object that the principal's own organisation reported.
-    pub fn list_own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
+    pub fn list_own_organisation_sightings(
+        &self,
+        principal: &Principal,
+        object: &ObjectUuid,
+    ) -> Result<Vec<ReportedSighting>, StoreError> {
         let mut all = super::load_for_event(&self.log.store, object)?;
         all.retain(|reported| is_from_principal_organisation(principal, reported));
         Ok(all)
@@ -113,7 +117,7 @@ impl SightingService {
 
     /// Scans from `from` while `accepts` holds, and removes the first sighting that the principal may remove. Returns whether it
     /// did.
-    pub fn remove_first_permitted(
+    pub fn remove_first_removable_sighting(
         &self,
         principal: &Principal,
         from: &ObjectUuid,

@@ -77,7 +77,7 @@ impl SiteDeclarationService {
         // One change at a time, so that none overwrites another.
         let _changing = self.changing.lock();
         let publisher = &self.publisher;
-        self.check_ready()?;
+        self.check_ready_to_publish()?;
 
         // Start from the stored declaration, and check the whole result.
         publisher.benign().reload_declarations()?;
@@ -90,7 +90,7 @@ impl SiteDeclarationService {
         // The version is the current time, but has to grow even with two changes in one second.
         let (uuid, lowest_version) = match current {
             Some(current) => (current.record.object.uuid, current.record.object.version.0 + VERSION_STEP),
-            None => (declaration::new_uuid(), 0),
+            None => (declaration::generate_declaration_uuid(), 0),
         };
         let version = lowest_version.max(publisher.log().now().0);
         self.publish_declaration(ParsedObject {
@@ -117,14 +117,14 @@ impl SiteDeclarationService {
     /// Releases the current version again, for hubs that joined or were reinstated since. With the same recipients it logs nothing.
     fn resend_declaration(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
-        self.check_ready()?;
+        self.check_ready_to_publish()?;
         let Some(current) = self.publisher.benign().own_declaration() else { return Ok(()) };
         let (parsed, _) =
             PublishedVersion::load_newest(&self.publisher, &current.record.object.uuid)?.to_object_and_parameters()?;
         self.publish_declaration(parsed).map(drop)
     }
 
-    fn check_ready(&self) -> Result<(), ServiceError> {
+    fn check_ready_to_publish(&self) -> Result<(), ServiceError> {
         let log = self.publisher.log();
         // After a restore, the peers may still have a later version than this hub.
         if !log.writer.status().gate_open {
@@ -136,7 +136,7 @@ impl SiteDeclarationService {
 
     fn publish_declaration(&self, parsed: ParsedObject) -> Result<Vec<HubId>, ServiceError> {
         let parameters = PublishParameters::default();
-        let mut plans = publish::plan_as_marked(&self.publisher, parsed, &parameters)?;
+        let mut plans = publish::plan_already_marked_object(&self.publisher, parsed, &parameters)?;
         plans.iter_mut().for_each(|planned| planned.store_unreleased = true);
         let views = plans.iter().flat_map(|planned| &planned.plan.views);
         let recipients = views.flat_map(|view| &view.hubs).copied().collect();

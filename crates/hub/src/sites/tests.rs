@@ -142,12 +142,12 @@ async fn the_receiver_applies_the_rules_itself() {
         (declared.guarded, declared.invalid)
     };
     assert_eq!(
-        receive(declaration::build_declaration_object(declaration::new_uuid(), 1, &sites)),
+        receive(declaration::build_declaration_object(declaration::generate_declaration_uuid(), 1, &sites)),
         (values("bank.example"), 7)
     );
 
     // A second object replaces the first, and one that is not public declares nothing.
-    let object = declaration::build_declaration_object(declaration::new_uuid(), 2, &sites);
+    let object = declaration::build_declaration_object(declaration::generate_declaration_uuid(), 2, &sites);
     let marking = Marking::new(Tlp::Green);
     let units = object.units.iter().map(|unit| Unit { marking: marking.clone(), ..unit.into_owned() }).collect();
     assert_eq!(receive(CtiObject { marking, units, ..object }), (Vec::new(), 0));
@@ -158,7 +158,7 @@ async fn an_uploaded_document_declares_nothing() {
     let hub = TestHub::start(|_| ()).await;
     let publisher = &hub.services.publisher;
     let document = json!({
-        "uuid": declaration::new_uuid().hyphenated(), "timestamp": "1790000000", "info": "Sites", "sites": "bad.example",
+        "uuid": declaration::generate_declaration_uuid().hyphenated(), "timestamp": "1790000000", "info": "Sites", "sites": "bad.example",
         "distribution": "3", "Tag": [{ "name": "tlp:clear" }], "Attribute": [{ "type": "domain", "value": "bad.example" }],
     });
     let as_declaration = PublishQuery { media_type: Some(SIGHTINGS_MEDIA_TYPE.into()), ..PublishQuery::default() };

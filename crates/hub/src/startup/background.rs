@@ -37,7 +37,10 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
 
     // Routine work: deleting expired data, keeping the sharing policy current, and sending delayed publishes.
     let relay_bytes = config.storage.relay_bytes;
-    tasks.spawn_restarting("housekeeping", bind_task(log, move |log| run_housekeeping(log, relay_bytes)));
+    tasks.spawn_restarting(
+        "housekeeping",
+        bind_task(log, move |log| prune_keys_and_envelopes_periodically(log, relay_bytes)),
+    );
     tasks.spawn_restarting(
         "policy",
         bind_task(policy, move |policy| policy::keep_policy_current(policy, peers.clone())),
@@ -67,7 +70,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.spawn_restarting("own sites", bind_task(&services.sites, SiteDeclarationService::resend_on_changes));
 
     // Exchanges with peers.
-    tasks.spawn_restarting("start-up check", bind_task(sync, gate::watch_own_log));
+    tasks.spawn_restarting("start-up check", bind_task(sync, gate::poll_peers_about_own_log));
     tasks.spawn_restarting("direct deliveries", bind_task(sync, deliver::run_outbox_loop));
     tasks.spawn_restarting("patches", bind_task(sync, patches::run_patch_expansion));
     tasks.spawn_restarting("whole views", bind_task(publisher, whole_views::serve));
@@ -90,10 +93,10 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
 }
 
 /// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
-pub(super) fn spawn_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
+pub(super) fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
     let HubServices { catalog, ingest, withdrawals, lifecycle, .. } = services;
 
-    tasks.spawn_job("search index", bind_task(catalog, Catalog::index_remaining));
+    tasks.spawn_job("search index", bind_task(catalog, Catalog::backfill_search_indexes));
     tasks.spawn_job("earlier refusals", bind_task(ingest, ingest::requeue_legacy_refusals_once));
     let finish_unapplied = move |service| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone());
     tasks.spawn_job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
@@ -108,7 +111,7 @@ fn bind_task<S, F, T: Fn(Arc<S>) -> F>(service: &Arc<S>, task: T) -> impl Fn() -
 }
 
 /// Periodically destroys expired audience keys and deletes old relayed envelopes.
-async fn run_housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
+async fn prune_keys_and_envelopes_periodically(local: Arc<LocalLog>, relay_bytes: u64) {
     let mut tick = tokio::time::interval(HOUSEKEEPING_PERIOD);
     loop {
         tick.tick().await;

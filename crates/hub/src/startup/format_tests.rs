@@ -54,7 +54,7 @@ async fn publish(hub: &TestHub, document: &Value) {
     let query = PublishQuery { media_type: Some(MEDIA_TYPE.to_owned()), hold_s: Some(60), ..PublishQuery::default() };
     publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
     hub.pass(60);
-    cresset_tasks::block_in_place(|| queue::release_due(publisher)).unwrap();
+    cresset_tasks::block_in_place(|| queue::release_due_held_publishes(publisher)).unwrap();
     let held = queue::list(publisher).unwrap();
     assert!(held.is_empty(), "{held:?}");
 }

@@ -22,7 +22,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// [`StoreError::Gap`] if the policy in force is still unknown then: readers must not be served without it.
-pub(super) async fn fill_own_gaps(
+pub(super) async fn fetch_missing_own_log_leaves(
     store: &Store,
     network: &NetworkHandle,
     membership: &Membership,

@@ -80,7 +80,7 @@ impl HubServices {
         let store = store::open_or_create(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
         // Replay the journal, a separate record of withdrawals and operator actions that survives a restore.
-        let accounts_folder = dependencies.backend.national_directory(config);
+        let accounts_folder = dependencies.backend.gateway_state_directory(config);
         let was_restored = replay::replay_and_attach_journal(
             config,
             &data_dir,
@@ -107,15 +107,16 @@ impl HubServices {
 
         // The services read the policy and the erasures from the log, so its gaps are filled first.
         let log_id = LogManifest::log_id(&manifest);
-        lost_leaves::fill_own_gaps(&store, &peers, &credentials.membership, &dependencies.clock, log_id).await?;
+        lost_leaves::fetch_missing_own_log_leaves(&store, &peers, &credentials.membership, &dependencies.clock, log_id)
+            .await?;
         let (services, channels) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, peers.clone())?;
         let log = &services.log;
         log.state.set_sole_signer_since(log.now());
 
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
-        let unapplied = replay::reapply_restrictions(&services)?;
-        ingest::resume_deferred(&services.ingest)?;
+        let unapplied = replay::reapply_withdrawals_and_erasures(&services)?;
+        ingest::requeue_deferred_envelopes(&services.ingest)?;
         replay::detect_restores_and_stop_holds(&mut tasks, &services, config)?;
         server.attach_replicator(services.sync.clone());
         writer::start_or_request_recovery(&services.lifecycle, &manifest)?;
@@ -123,7 +124,7 @@ impl HubServices {
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
         background::spawn_loops(&mut tasks, &services, config, peers);
-        background::spawn_jobs(&mut tasks, &services, unapplied);
+        background::spawn_one_off_jobs(&mut tasks, &services, unapplied);
 
         // Keep a copy of the software keys for a standby process that may have to take over.
         if let Some(shared_keys) = shared_keys {

@@ -34,12 +34,12 @@ pub(super) fn replay_and_attach_journal(
 
 /// Hides and erases again what the log, the journal and the erasure ledger record. Returns the names of the journaled
 /// withdrawals that still have to be completed.
-pub(super) fn reapply_restrictions(services: &HubServices) -> Result<Vec<String>, StartError> {
+pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result<Vec<String>, StartError> {
     let HubServices { log, publisher, withdrawals, subjects, lifecycle, .. } = services;
 
     publisher.suppressions().load_and_reconcile()?;
     erasures::apply_new_erasures(log)?;
-    rebuild::rebuild_first_pages(lifecycle);
+    rebuild::start_catalog_rebuild(lifecycle);
 
     let unapplied = withdrawals.hide_copies_of_unapplied_requests()?;
     withdrawals.hide_superseded();
@@ -58,7 +58,7 @@ pub(super) fn detect_restores_and_stop_holds(
 
     // PostgreSQL is restored with its own tools, so the hub has to detect that.
     let Some(detector) = RestoreDetector::from_backend(&services.backend, config) else { return Ok(()) };
-    if detector.is_restored()? {
+    if detector.was_database_rolled_back()? {
         tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
         queue::stop_restored_holds(store)?;
     }

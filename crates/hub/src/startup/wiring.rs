@@ -107,7 +107,7 @@ pub(super) fn build_services(
 
     let (status, replication) = watch::channel(ReplicationStatus::default());
     let services = HubServices {
-        accounts_folder: backend.national_directory(config),
+        accounts_folder: backend.gateway_state_directory(config),
         missed: Arc::new(MissedUpdateService::new(publisher.clone(), lifecycle.clone())),
         history: Arc::new(HistoryService::new(publisher.clone(), lifecycle.clone())),
         backend,

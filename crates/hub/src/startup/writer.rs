@@ -115,7 +115,7 @@ fn mark_log_begun_or_lost(
     previous_generation: Option<&PreviousGeneration>,
 ) -> Result<(), StartError> {
     if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
-        lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
+        lifecycle.log.data_dir.mark_log_generation_signed(&lifecycle.log.origin)?;
     } else if lifecycle.log.data_dir.has_log_begun(&lifecycle.log.origin)? {
         // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
         if let Some(previous) = previous_generation
@@ -123,7 +123,7 @@ fn mark_log_begun_or_lost(
         {
             close_previous_generation(lifecycle, previous)?;
         }
-        pull::mark_lost(&lifecycle.store)?;
+        pull::mark_whole_log_lost(&lifecycle.store)?;
     }
     Ok(())
 }
@@ -143,7 +143,7 @@ fn close_previous_generation(lifecycle: &LifecycleService, before: &PreviousGene
 /// Appends the first leaves of a new log.
 fn append_first_leaves(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let maker = lifecycle.log.leaf_maker(false);
-    let shares = build_first_shares(lifecycle, manifest);
+    let shares = build_initial_log_entry_contents(lifecycle, manifest);
 
     // After a restart before the first flush these leaves are still queued; the idempotency key prevents duplicates.
     let key = PublishKey(domain::LOG.digest(&[b"opening", manifest.bytes()]));
@@ -165,7 +165,10 @@ fn append_first_leaves(lifecycle: &LifecycleService, manifest: &Canonical<LogMan
 ///
 /// They tell peers and auditors whose log this is, which earlier log it continues, and under which rules and member
 /// list (roster) it starts.
-fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Vec<PublicShare> {
+fn build_initial_log_entry_contents(
+    lifecycle: &LifecycleService,
+    manifest: &Canonical<LogManifest>,
+) -> Vec<PublicShare> {
     let suite = Suite::Hybrid2026;
     let roster = lifecycle.membership.snapshot().roster.clone();
 

@@ -31,7 +31,7 @@ impl StorageBackend {
     }
 
     /// Accounts, certificate and local tags of the gateways.
-    pub fn national_directory(&self, config: &HubConfig) -> StateDirectory {
+    pub fn gateway_state_directory(&self, config: &HubConfig) -> StateDirectory {
         self.folder("national", config.data_dir.join("national"))
     }
 

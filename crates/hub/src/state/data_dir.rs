@@ -282,7 +282,7 @@ impl DataDir {
     }
 
     /// Notes that a log generation has its first signature.
-    pub fn mark_log_begun(&self, origin: &Origin) -> Result<(), DataDirError> {
+    pub fn mark_log_generation_signed(&self, origin: &Origin) -> Result<(), DataDirError> {
         if self.has_log_begun(origin)? { Ok(()) } else { self.keys.write(&log_begun_marker_name(origin), b"") }
     }
 }

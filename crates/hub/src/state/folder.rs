@@ -154,8 +154,8 @@ impl StateDirectory {
             return Ok(files.delete(&format!("{folder}/{name}"))?);
         }
         match fs::remove_file(self.path(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error_at(&self.path(name))(error)),
-            _ => File::open(&self.path).and_then(|folder| folder.sync_all()).map_err(io_error_at(&self.path)),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(make_io_error_mapper(&self.path(name))(error)),
+            _ => File::open(&self.path).and_then(|folder| folder.sync_all()).map_err(make_io_error_mapper(&self.path)),
         }
     }
 
@@ -167,7 +167,8 @@ impl StateDirectory {
         }
 
         let entries = fs::read_dir(&self.path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let files = entries.map_err(io_error_at(&self.path))?.into_iter().filter(|entry| !entry.path().is_dir());
+        let files =
+            entries.map_err(make_io_error_mapper(&self.path))?.into_iter().filter(|entry| !entry.path().is_dir());
         Ok(files.filter_map(|entry| entry.file_name().into_string().ok()).collect())
     }
 }
@@ -189,12 +190,12 @@ impl fmt::Debug for StateDirectory {
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
     let file = File::open(path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => DataDirError::Missing { path: path.to_owned() },
-        _ => io_error_at(path)(error),
+        _ => make_io_error_mapper(path)(error),
     })?;
 
     let mut bytes = Vec::new();
     std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes)
-        .map_err(io_error_at(path))?;
+        .map_err(make_io_error_mapper(path))?;
     if bytes.len() > bytes_max {
         return Err(DataDirError::Damaged { path: path.to_owned(), what: "data within the size limit" });
     }
@@ -203,7 +204,7 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
 
 /// Creates a directory, readable only by the hub's user, if it is missing.
 pub fn create_private_directory(directory: &Path) -> Result<(), DataDirError> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(io_error_at(directory))
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(make_io_error_mapper(directory))
 }
 
 /// Replaces a file atomically and durably: a crash leaves the old content or the new.
@@ -216,15 +217,15 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
         .truncate(true)
         .mode(0o600)
         .open(&temporary)
-        .map_err(io_error_at(&temporary))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io_error_at(&temporary))?;
+        .map_err(make_io_error_mapper(&temporary))?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(make_io_error_mapper(&temporary))?;
 
-    fs::rename(&temporary, path).map_err(io_error_at(path))?;
+    fs::rename(&temporary, path).map_err(make_io_error_mapper(path))?;
     let folder = path.parent().unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error_at(folder))
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(make_io_error_mapper(folder))
 }
 
-pub(super) fn io_error_at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
+pub(super) fn make_io_error_mapper(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
     let path = path.to_owned();
     move |source| DataDirError::Io { path: path.clone(), source }
 }

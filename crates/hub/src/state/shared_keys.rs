@@ -36,7 +36,7 @@ impl StandbyKeySync {
         let stored = folder.read_and_decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
 
         // File times are unreliable, since copying renews them. Only after a token change or a restore can this disk be newer.
-        let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
+        let keep_newer = config.former_keys.is_some() || stamp.was_database_rolled_back()?;
         if let Some(snapshot) = &stored {
             local.write_snapshot(snapshot, keep_newer)?;
         }

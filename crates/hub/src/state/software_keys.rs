@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 
 use crate::config::HubConfig;
 use crate::state::error::DataDirError;
-use crate::state::folder::{create_private_directory, io_error_at, read, write_atomically};
+use crate::state::folder::{create_private_directory, make_io_error_mapper, read, write_atomically};
 
 /// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
 const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];
@@ -88,21 +88,21 @@ impl SoftwareKeys {
             if keep_newer && list_key_files(directory)?.values().any(|path| is_modified_after(path, taken)) {
                 continue;
             }
-            written += Self::write_folder(snapshot, folder, directory, taken)?;
+            written += Self::restore_key_folder(snapshot, folder, directory, taken)?;
         }
         Ok(written)
     }
 
     /// Restores the key files of one folder from a backup (`snapshot`) into `directory`, and returns how many
     /// changed. A different key under the same name is set aside first. `taken` is the time of the snapshot.
-    fn write_folder(
+    fn restore_key_folder(
         snapshot: &KeySnapshot,
         folder: &str,
         directory: &Path,
         taken: SystemTime,
     ) -> Result<usize, DataDirError> {
         let mut written = 0;
-        for (name, content) in snapshot.files_of(folder) {
+        for (name, content) in snapshot.key_files_in_folder(folder) {
             let path = directory.join(name);
             match fs::read(&path) {
                 Ok(existing) if existing == content => continue,
@@ -116,13 +116,13 @@ impl SoftwareKeys {
                 Err(error) if error.kind() == ErrorKind::NotFound => create_private_directory(directory)?,
 
                 // A key that cannot be read cannot be set aside, and must not be overwritten.
-                Err(error) => return Err(io_error_at(&path)(error)),
+                Err(error) => return Err(make_io_error_mapper(&path)(error)),
             }
 
             // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
             // applied.
             write_atomically(&path, content)?;
-            File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error_at(&path))?;
+            File::open(&path).and_then(|file| file.set_modified(taken)).map_err(make_io_error_mapper(&path))?;
             written += 1;
         }
         Ok(written)
@@ -130,12 +130,13 @@ impl SoftwareKeys {
 
     /// Whether the configuration has a directory for every key of a snapshot.
     pub fn has_directories_for(&self, snapshot: &KeySnapshot) -> bool {
-        self.folders().map(|(folder, _)| snapshot.files_of(folder).count()).sum::<usize>() == snapshot.files.len()
+        self.folders().map(|(folder, _)| snapshot.key_files_in_folder(folder).count()).sum::<usize>()
+            == snapshot.files.len()
     }
 }
 
 impl KeySnapshot {
-    fn files_of<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    fn key_files_in_folder<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         self.files.iter().filter_map(move |(path, content)| {
             let (_, name) = path.split_once('/').filter(|(parent, name)| *parent == folder && is_key_file(name))?;
             Some((name, content.as_slice()))
@@ -157,7 +158,9 @@ fn is_key_file(name: &str) -> bool {
 fn list_key_files(directory: &Path) -> Result<BTreeMap<String, PathBuf>, DataDirError> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io_error_at(directory))?,
+        entries => {
+            entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(make_io_error_mapper(directory))?
+        }
     };
     let named = entries.iter().filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())));
     Ok(named.filter(|(name, _)| is_key_file(name)).collect())

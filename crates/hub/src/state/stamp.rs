@@ -35,7 +35,7 @@ impl RestoreDetector {
     }
 
     /// Whether the database has lost what this machine wrote to it.
-    pub(crate) fn is_restored(&self) -> Result<bool, DataDirError> {
+    pub(crate) fn was_database_rolled_back(&self) -> Result<bool, DataDirError> {
         Ok(read_counter(&self.database)? < read_counter(&self.disk)?)
     }
 
@@ -79,10 +79,10 @@ mod tests {
         first.advance_counters(UnixSeconds(100)).unwrap();
         let backup = first.database.read(FILE, FILE_BYTES_MAX).unwrap();
         second.advance_counters(UnixSeconds(50)).unwrap();
-        assert!(!first.is_restored().unwrap() && !second.is_restored().unwrap());
+        assert!(!first.was_database_rolled_back().unwrap() && !second.was_database_rolled_back().unwrap());
         first.database.write(FILE, &backup).unwrap();
-        assert!(second.is_restored().unwrap());
+        assert!(second.was_database_rolled_back().unwrap());
         second.advance_counters(UnixSeconds(50)).unwrap();
-        assert!(!second.is_restored().unwrap());
+        assert!(!second.was_database_rolled_back().unwrap());
     }
 }

@@ -31,7 +31,7 @@ impl DataDir {
         pair: &EncryptionKeyPair,
     ) -> Result<(), DataDirError> {
         let wrapped = keys.wrap(wrapping, &encryption_key_wrap_context(period), &*pair.to_secret_bytes())?;
-        self.keys.write(&encryption_key_name(period), &wrapped)
+        self.keys.write(&encryption_key_file_name(period), &wrapped)
     }
 
     /// Loads this hub's private encryption keys, one for each key period, oldest first. On disk each is wrapped:
@@ -81,7 +81,7 @@ impl DataDir {
 
     /// Destroys the key of a period. Copies in backups stay until those are deleted.
     pub(crate) fn remove_encryption_key(&self, period: KeyPeriod) -> Result<(), DataDirError> {
-        self.keys.remove(&encryption_key_name(period))
+        self.keys.remove(&encryption_key_file_name(period))
     }
 
     pub(crate) fn remove_group_documents(&self) -> Result<(), DataDirError> {
@@ -100,12 +100,13 @@ impl DataDir {
 
     fn load_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
         let Some(wrapped) = self.keys.read_optional(PSEUDONYMS, WRAPPED_BYTES_MAX)? else { return Ok(None) };
-        let secret = keys.unwrap(&wrapping_key_name()?, &pseudonyms_context(), &wrapped)?;
+        let secret = keys.unwrap(&wrapping_key_name()?, &pseudonym_key_wrap_context(), &wrapped)?;
         Ok(Some(DataKey::from_secret_bytes(&secret)?))
     }
 
     fn store_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
-        self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key_name()?, &pseudonyms_context(), key.secret_bytes())?)
+        self.keys
+            .write(PSEUDONYMS, &keys.wrap(&wrapping_key_name()?, &pseudonym_key_wrap_context(), key.secret_bytes())?)
     }
 
     /// The saved group documents, which stay readable after their encryption keys are destroyed.
@@ -115,10 +116,10 @@ impl DataDir {
             return Ok(Vec::new());
         };
 
-        let key = keys.unwrap(&wrapping_key_name()?, &groups_context(), &stored.key)?;
+        let key = keys.unwrap(&wrapping_key_name()?, &group_documents_wrap_context(), &stored.key)?;
         let damaged = |_| DataDirError::Damaged { path, what: "group documents" };
-        let documents =
-            DataKey::from_secret_bytes(&key).and_then(|key| key.decrypt(&groups_context(), &stored.documents));
+        let documents = DataKey::from_secret_bytes(&key)
+            .and_then(|key| key.decrypt(&group_documents_wrap_context(), &stored.documents));
         Ok(codec::decode(&documents.map_err(damaged)?, GROUPS_BYTES_MAX)?)
     }
 
@@ -130,8 +131,8 @@ impl DataDir {
     ) -> Result<(), DataDirError> {
         let key = DataKey::generate()?;
         let stored = StoredGroupDocuments {
-            key: keys.wrap(&wrapping_key_name()?, &groups_context(), key.secret_bytes())?,
-            documents: key.encrypt(&groups_context(), &codec::encode(&documents.to_vec()))?,
+            key: keys.wrap(&wrapping_key_name()?, &group_documents_wrap_context(), key.secret_bytes())?,
+            documents: key.encrypt(&group_documents_wrap_context(), &codec::encode(&documents.to_vec()))?,
         };
         self.keys.write(GROUPS, &codec::encode(&stored))
     }
@@ -148,15 +149,15 @@ struct StoredGroupDocuments {
     documents: Vec<u8>,
 }
 
-fn encryption_key_name(period: KeyPeriod) -> String {
+fn encryption_key_file_name(period: KeyPeriod) -> String {
     format!("encryption-{period}.wrapped")
 }
 
-fn pseudonyms_context() -> Vec<u8> {
+fn pseudonym_key_wrap_context() -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"pseudonyms"])
 }
 
-fn groups_context() -> Vec<u8> {
+fn group_documents_wrap_context() -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"group documents"])
 }
 

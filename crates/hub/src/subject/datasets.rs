@@ -18,7 +18,9 @@ impl DataSubjectService {
     pub fn list_datasets_without_gateway(&self) -> Vec<Dataset> {
         let is_attached =
             |dataset: &Dataset| self.searchable_data_sources().any(|feature| feature.datasets().contains(dataset));
-        datasets_declared_as(PersonalDataHandling::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
+        datasets_in_personal_data_category(PersonalDataHandling::ErasedByFeature)
+            .filter(|dataset| !is_attached(dataset))
+            .collect()
     }
 
     /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
@@ -50,7 +52,7 @@ impl DataSubjectService {
         self.searchable_data_sources().try_for_each(|feature| feature.search_and_erase_selected(needle, visit))?;
 
         for DatasetDeclaration { name, key, .. } in
-            datasets_declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
+            datasets_in_personal_data_category(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
         {
             let rows = self.find_matching_rows(key, needle)?;
             if !rows.is_empty() && visit(SubjectDataItem::new("entries of", name, None))? {
@@ -107,7 +109,7 @@ impl DataSubjectService {
     }
 }
 
-fn datasets_declared_as(personal_data: PersonalDataHandling) -> impl Iterator<Item = Dataset> {
+fn datasets_in_personal_data_category(personal_data: PersonalDataHandling) -> impl Iterator<Item = Dataset> {
     Dataset::ALL.iter().copied().filter(move |dataset| dataset.declaration().personal_data == personal_data)
 }
 

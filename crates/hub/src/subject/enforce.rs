@@ -8,7 +8,7 @@ use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
 use super::DataSubjectService;
 use super::received::{CopyErasureOutcome, ErasureTrigger};
-use crate::catalog::ownership::is_redacted_here;
+use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::plan::suppressed::OUTDATED;
@@ -38,7 +38,7 @@ impl DataSubjectService {
     }
 
     /// Erases a value from the objects that arrived while the operator read the plan.
-    pub(super) fn erase_arrivals_since_search(&self, value: &str) -> Result<(), ServiceError> {
+    pub(super) fn erase_value_received_since_search(&self, value: &str) -> Result<(), ServiceError> {
         let key = self.hash_searched_value(value);
         let Some(after) = self.searches.get(&key) else { return Ok(()) };
 
@@ -70,7 +70,7 @@ impl DataSubjectService {
                 tracing::warn!(object, is_whole, "removed an erased value from a received object");
             }
 
-            if is_redacted_here(record) {
+            if is_locally_redacted_copy(record) {
                 self.drop_emptied_copies_of_version(&record.object)?;
             }
         }
@@ -88,7 +88,7 @@ impl DataSubjectService {
 
     async fn run_outdated_withdrawal_loop(&self) {
         loop {
-            if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_outdated()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_versions_with_rejected_successor()) {
                 tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");
             }
             let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions().outdated.notified()).await;
@@ -96,7 +96,7 @@ impl DataSubjectService {
     }
 
     /// Withdraws the served versions of objects whose next version is stricter, but was rejected for suppressed content.
-    fn withdraw_outdated(&self) -> Result<(), ServiceError> {
+    fn withdraw_versions_with_rejected_successor(&self) -> Result<(), ServiceError> {
         let store = self.publisher.store();
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {

@@ -72,7 +72,7 @@ impl DataSubjectService {
 
         if !is_correction {
             // The selection came from an earlier search, so also cover what has arrived since then.
-            self.erase_arrivals_since_search(&request.value)?;
+            self.erase_value_received_since_search(&request.value)?;
         } else if report.objects.iter().any(|object| object.withdrawn) {
             // A wrong value is suppressed only once a correction has succeeded.
             self.publisher.suppressions().suppress_value(&request.value, false)?;
@@ -117,7 +117,7 @@ impl DataSubjectService {
     }
 
     /// Lets an erased or corrected value be published and received again.
-    pub fn allow_value(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
+    pub fn lift_value_suppression(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
         check_reason_omits_value(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
         match self.publisher.suppressions().allow_value(&request.value)? {
             true => Ok(()),

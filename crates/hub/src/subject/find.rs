@@ -94,9 +94,9 @@ impl DataSubjectService {
         self.search_objects(&from, &needle, &request.rest, started, &mut findings)?;
 
         // Add who has read the matching objects, according to the access log.
-        self.add_readers(&mut findings.objects)?;
+        self.add_readers_from_access_log(&mut findings.objects)?;
         if findings.next.is_none() {
-            self.search_other_data(&needle, &mut findings)?;
+            self.search_non_object_data(&needle, &mut findings)?;
         }
         Ok(findings)
     }
@@ -135,7 +135,7 @@ impl DataSubjectService {
     }
 
     /// Searches everything that is not an object, and lists what no search can cover.
-    fn search_other_data(
+    fn search_non_object_data(
         &self,
         needle: &SubjectValueMatcher,
         findings: &mut SubjectSearchResults,
@@ -230,14 +230,14 @@ impl DataSubjectService {
         // Objects that were made from this one may be affected too.
         found.derived = self.list_derived_objects(&uuid, &own_hits)?;
 
-        self.add_hubs_and_accounts(&uuid, &own_hits, &snapshot, &mut found)?;
+        self.add_recipient_hubs_and_accounts(&uuid, &own_hits, &snapshot, &mut found)?;
 
         self.preview_erasure(&uuid, hits, needle, rest, &mut found)?;
         Ok(Some(found))
     }
 
     /// Adds the hubs and the local accounts that got the object to `found`.
-    fn add_hubs_and_accounts(
+    fn add_recipient_hubs_and_accounts(
         &self,
         uuid: &ObjectUuid,
         own_hits: &[&MatchingVersion],
@@ -324,7 +324,7 @@ impl DataSubjectService {
     }
 
     /// Adds the accounts whose reads and downloads are in the access log, by their pseudonyms.
-    fn add_readers(&self, objects: &mut [SubjectObjectMatch]) -> Result<(), ServiceError> {
+    fn add_readers_from_access_log(&self, objects: &mut [SubjectObjectMatch]) -> Result<(), ServiceError> {
         let mut by_uuid: BTreeMap<_, _> = objects.iter_mut().map(|object| (object.uuid.clone(), object)).collect();
         if by_uuid.is_empty() {
             return Ok(());

@@ -8,7 +8,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::DataSubjectService;
 use super::received::{CopyErasureOutcome, ErasureTrigger};
-use crate::catalog::ownership::is_redacted_here;
+use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::error::ServiceError;
 use crate::withdrawal::{DestructionOutcome, is_withdrawn};
 
@@ -67,7 +67,7 @@ impl DataSubjectService {
             (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
             // Nothing was found, yet the copy was never redacted. The hub no longer knows the value, or never did,
             // because older releases kept nothing of it. So destroy the whole copy.
-            (None, Some(record)) if !is_redacted_here(&record) => {
+            (None, Some(record)) if !is_locally_redacted_copy(&record) => {
                 self.destroy_copy(&record)? == DestructionOutcome::Destroyed
             }
 

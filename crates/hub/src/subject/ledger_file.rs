@@ -33,7 +33,7 @@ impl ErasureLedger {
         if is_shared_writer && listed != copied {
             let bytes = codec::encode(&all);
             folder.write(FILE, &bytes)?;
-            write_copy(&folder, &bytes)?;
+            write_local_ledger_copy(&folder, &bytes)?;
         }
         Ok(Self { pending: Mutex::new(all), erasing: Mutex::new(true), folder })
     }
@@ -52,7 +52,7 @@ impl ErasureLedger {
         pending.insert(object);
 
         if self.folder.is_in_postgres()
-            && let Err(error) = write_copy(&self.folder, &bytes)
+            && let Err(error) = write_local_ledger_copy(&self.folder, &bytes)
         {
             tracing::warn!(%error, "cannot copy the list of erased objects; a restore of the database would undo this erasure");
         }
@@ -60,7 +60,7 @@ impl ErasureLedger {
     }
 }
 
-fn write_copy(folder: &StateDirectory, bytes: &[u8]) -> Result<(), DataDirError> {
+fn write_local_ledger_copy(folder: &StateDirectory, bytes: &[u8]) -> Result<(), DataDirError> {
     create_private_directory(folder.directory())?;
     StateDirectory::from(folder.directory()).write(COPY, bytes)
 }

@@ -11,7 +11,7 @@ use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, is_wholly_about_subject};
+use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, matches_top_level_fields};
 use crate::publish::hold::queue::{self, HeldPublish};
 use crate::publish::revise::{requeue, revision};
 use crate::review::{self, LocalReviewCase, ReviewQueueCase};
@@ -189,7 +189,7 @@ fn redact_object(
     object: &CtiObject,
     needle: &SubjectValueMatcher,
 ) -> Option<Vec<u8>> {
-    if is_wholly_about_subject(&object.units, needle) {
+    if matches_top_level_fields(&object.units, needle) {
         return None;
     }
 

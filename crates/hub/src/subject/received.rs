@@ -14,7 +14,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use minicbor::bytes::ByteVec;
 
 use super::{DataSubjectService, SubjectValueMatcher};
-use crate::catalog::ownership::is_redacted_here;
+use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
 use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
@@ -112,7 +112,7 @@ impl DataSubjectService {
             other.object != record.object
                 && other.object.version == record.object.version
                 && other.standing == ObjectStatus::Admitted
-                && (other.units > record.units || is_redacted_here(other))
+                && (other.units > record.units || is_locally_redacted_copy(other))
         }))
     }
 
@@ -174,7 +174,7 @@ impl DataSubjectService {
         let uuid = &record.object.uuid;
         if record.standing != ObjectStatus::Admitted
             || self.withdrawals.find_legal_hold(uuid)?.is_some()
-            || self.was_pulled(uuid)?
+            || self.was_pulled_by_any_server(uuid)?
         {
             return Ok(None);
         }
@@ -187,7 +187,7 @@ impl DataSubjectService {
 
     /// Whether a server has pulled the object. It accepts only newer versions, so it can only be told that the whole object is
     /// gone.
-    fn was_pulled(&self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn was_pulled_by_any_server(&self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         for gateway in &self.gateways {
             if gateway.recipients(uuid)?.iter().any(|recipient| recipient.how == "pulled") {
                 return Ok(true);

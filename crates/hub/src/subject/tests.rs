@@ -204,7 +204,7 @@ async fn in_every_format_the_rest_keeps_its_recipients_and_the_value_does_not_re
 
     publish(owner, "misp", &event(1_780_000_100, "tlp:green", "Registered by Zoë Canaryson")).await;
     let allow = |value: &str| {
-        owner.subjects.allow_value(&SubjectAllowRequest { value: value.into(), reason: "consent".into() })
+        owner.subjects.lift_value_suppression(&SubjectAllowRequest { value: value.into(), reason: "consent".into() })
     };
     assert_eq!(allow("Somebody Else").unwrap_err().kind, ErrorKind::NotFound);
     assert!(allow("zoë canary").is_ok());
@@ -424,7 +424,7 @@ async fn a_waiting_batch_loses_only_the_person() {
     assert_eq!(kept, [("publish on hold", true), ("review case", true)]);
     assert!(find(owner, "203.0.113.7").items.is_empty());
     assert_eq!(find(owner, "203.0.113.8").items.len(), 2);
-    let held = owner.publisher.list_held().unwrap();
+    let held = owner.publisher.list_held_publishes().unwrap();
     let cases = review::load_cases(&owner.review).unwrap();
     assert_eq!((held.len(), held[0].1.hubs.len(), held[0].1.due.0 - owner.log.now().0, cases.len()), (1, 2, 600, 1));
 }

@@ -43,7 +43,7 @@ impl SuppressionService {
 
         let head = self.catalog.feed_head()?;
         let objects = match since {
-            Some(since) => self.find_changed_objects(since, head)?,
+            Some(since) => self.find_changed_personal_data_objects(since, head)?,
             None => self.list.read().personal.clone(),
         };
         for object in &objects {
@@ -52,7 +52,11 @@ impl SuppressionService {
         Ok(Some(head))
     }
 
-    fn find_changed_objects(&self, since: Cursor, head: Cursor) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    fn find_changed_personal_data_objects(
+        &self,
+        since: Cursor,
+        head: Cursor,
+    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut changed = BTreeSet::new();
         for page in self.catalog.changes_after(since, CHANGES_PAGE) {
             let page = page?;
@@ -77,7 +81,7 @@ impl SuppressionService {
         let mut changes = Vec::new();
         for withdrawal in withdrawn.split_inclusive(|entry| entry.is_newest) {
             let Some(newest) = withdrawal.last() else { continue };
-            let Some(successor) = self.find_closer_successor(newest, &stored)? else { continue };
+            let Some(successor) = self.find_correction_of_withdrawn_version(newest, &stored)? else { continue };
             for entry in successor.compute_corrections(withdrawal) {
                 changes.push((version_entry_name(object, entry.version), SuppressedContent::Withdrawn(entry)));
             }
@@ -90,7 +94,7 @@ impl SuppressionService {
     /// Finds the correction of a version that was withdrawn for personal data (`newest`): the first readable later
     /// version in `stored`. What it leaves out shows which values must not come back. Versions can arrive in any
     /// order, so this returns `None` unless it beats the correction known so far.
-    fn find_closer_successor<'r>(
+    fn find_correction_of_withdrawn_version<'r>(
         &self,
         newest: &WithdrawnVersionDigests,
         stored: &'r [ObjectRecord],
@@ -111,7 +115,7 @@ impl SuppressionService {
             // Hash its content for the comparison, and note whether it is known to follow with no version in
             // between.
             let digests = self.digest_units(&record.format, view.units());
-            let is_direct = self.follows_directly(newest, &record.object, stored)?;
+            let is_direct = self.is_known_immediate_successor(newest, &record.object, stored)?;
             return Ok(Some(Successor {
                 record,
                 is_edition: self.catalog.is_feed_edition(record)?,
@@ -135,7 +139,7 @@ impl SuppressionService {
     }
 
     /// Whether this hub can tell that `next` is the version right after a withdrawn one.
-    fn follows_directly(
+    fn is_known_immediate_successor(
         &self,
         withdrawn: &WithdrawnVersionDigests,
         next: &ObjectRef,

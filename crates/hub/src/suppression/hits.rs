@@ -58,13 +58,13 @@ pub(super) struct ScreenedObject<'a> {
 
 impl ScreenedObject<'_> {
     /// Whether this hub withdrew a version of this very object.
-    pub(super) fn is_same_object(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+    pub(super) fn is_own_withdrawn_object(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
         withdrawn.is_own && withdrawn.object == self.object.uuid
     }
 
     /// Whether this is a feed, and something else was withdrawn for personal data.
     pub(super) fn is_feed_unrelated_to_erasure(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
-        self.is_edition && !self.is_same_object(withdrawn) && withdrawn.is_personal_data_withdrawal()
+        self.is_edition && !self.is_own_withdrawn_object(withdrawn) && withdrawn.is_personal_data_withdrawal()
     }
 
     /// Whether it may be a copy of the newest withdrawn version, and has all of that one's content.
@@ -79,12 +79,13 @@ impl ScreenedObject<'_> {
         }
 
         let is_comparable = withdrawn.is_personal_data_withdrawal() || !self.has_source_version;
-        self.is_same_object(withdrawn) || (shared > 0 && is_comparable && !self.is_feed_unrelated_to_erasure(withdrawn))
+        self.is_own_withdrawn_object(withdrawn)
+            || (shared > 0 && is_comparable && !self.is_feed_unrelated_to_erasure(withdrawn))
     }
 }
 
 /// Adds a digest to `hits` if it is on the list. Of two occurrences, the one with the less restrictive TLP stays.
-pub(super) fn record_if_listed(
+pub(super) fn record_hit_if_digest_listed(
     list: &SuppressionIndex,
     hits: &mut BTreeMap<KeyedDigest, DigestMatch>,
     digest: KeyedDigest,

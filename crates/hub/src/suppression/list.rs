@@ -63,7 +63,7 @@ impl SuppressionIndex {
         named.filter_map(|(_, position)| self.entries.get(*position))
     }
 
-    pub(super) fn has_withdrawn(&self) -> bool {
+    pub(super) fn has_withdrawn_version_digests(&self) -> bool {
         !self.index.is_empty()
     }
 

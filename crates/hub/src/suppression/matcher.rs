@@ -130,7 +130,7 @@ impl SubjectValueMatcher {
         self.is_in_text(&document)
             || split_quoted_spans(&document).any(|token| match token.contains('\\') {
                 true => serde_json::from_str(token).is_ok_and(|text: String| self.is_in_content(&text)),
-                false => decode_variants(token.trim_matches('"')).iter().any(|text| self.is_in_text(text)),
+                false => list_decoded_forms(token.trim_matches('"')).iter().any(|text| self.is_in_text(text)),
             })
     }
 
@@ -149,7 +149,7 @@ impl SubjectValueMatcher {
 
     /// Whether `text` contains a value, literally or once decoded.
     pub(crate) fn is_in_content(&self, text: &str) -> bool {
-        self.is_in_text(text) || decode_variants(text).iter().any(|text| self.is_in_text(text))
+        self.is_in_text(text) || list_decoded_forms(text).iter().any(|text| self.is_in_text(text))
     }
 
     /// The digests of the spellings that occur in a unit.
@@ -159,7 +159,7 @@ impl SubjectValueMatcher {
         for field in &unit.attributes {
             let content = text(field).unwrap_or_default();
             path_names(field).chain([&*content]).for_each(&mut search);
-            decode_variants(&content).iter().for_each(|text| search(text));
+            list_decoded_forms(&content).iter().for_each(|text| search(text));
         }
         found
     }
@@ -270,7 +270,7 @@ fn path_names(field: &Attribute) -> impl Iterator<Item = &str> {
 }
 
 /// The decoded forms of a text: as a Base64 file, without transfer encoding or markup, or as a canonical URL.
-fn decode_variants(text: &str) -> Vec<String> {
+fn list_decoded_forms(text: &str) -> Vec<String> {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
         && !text.bytes().all(|byte| byte.is_ascii_hexdigit());

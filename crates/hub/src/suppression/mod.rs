@@ -137,14 +137,14 @@ impl SuppressionService {
     pub fn allow_value(&self, value: &str) -> Result<bool, ServiceError> {
         let spellings = matcher::derive_spellings(&self.key, value)?;
         let Some(canonical) = spellings.first() else { return Ok(false) };
-        Ok(self.allow_entries(&value_entry_name(canonical.digest))?)
+        Ok(self.lift_suppressions_with_prefix(&value_entry_name(canonical.digest))?)
     }
 
     /// Lets the content of an object's withdrawn versions be published again; `false` if none is on the list.
     pub fn allow_object(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
         self.record_pending_withdrawals_and_corrections()?;
         let _only_one = self.catching_up.lock();
-        self.allow_entries(&object_entry_prefix(object))
+        self.lift_suppressions_with_prefix(&object_entry_prefix(object))
     }
 
     pub(crate) fn is_republication_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
@@ -160,7 +160,7 @@ impl SuppressionService {
         self.list.read().values.clone()
     }
 
-    fn allow_entries(&self, prefix: &str) -> Result<bool, StoreError> {
+    fn lift_suppressions_with_prefix(&self, prefix: &str) -> Result<bool, StoreError> {
         let allowed = |entry: &SuppressionEntry| (entry.name.clone(), SuppressedContent::Allowed);
         let changes: Vec<_> = self.list.read().entries_with_prefix(prefix).map(allowed).collect();
         let is_listed = !changes.is_empty();

@@ -17,7 +17,7 @@ use cresset_provenance::StoreError;
 use super::SuppressionService;
 use super::cause::{SuppressionCause, SuppressionMatch};
 use super::entry::WithdrawnVersionDigests;
-use super::hits::{DigestMatch, ScreenedObject, group_by_version, is_refused_part, record_if_listed};
+use super::hits::{DigestMatch, ScreenedObject, group_by_version, is_refused_part, record_hit_if_digest_listed};
 use super::key::KeyedDigest;
 use super::list::SuppressionIndex;
 use super::matcher::SubjectValueMatcher;
@@ -59,7 +59,7 @@ impl ReturnedContent {
 
 impl SuppressionService {
     /// Starts a check; `None` if the list is empty.
-    pub fn start_screening(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
+    pub fn create_screener_unless_list_empty(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
         self.record_pending_withdrawals_and_corrections()?;
         let list = self.list.read();
         let screening = SuppressionScreener {
@@ -68,7 +68,7 @@ impl SuppressionService {
             logged: HashSet::new(),
             served: HashMap::new(),
         };
-        Ok((list.has_withdrawn() || !list.values.is_empty()).then_some(screening))
+        Ok((list.has_withdrawn_version_digests() || !list.values.is_empty()).then_some(screening))
     }
 }
 
@@ -81,7 +81,10 @@ impl SuppressionScreener<'_> {
     }
 
     /// The object with which a value or comment of a list was withdrawn as personal data. An edition leaves its row out.
-    pub(crate) fn find_withdrawal_of_cell(&mut self, text: &str) -> Result<Option<ObjectUuid>, StoreError> {
+    pub(crate) fn find_withdrawn_object_containing_text(
+        &mut self,
+        text: &str,
+    ) -> Result<Option<ObjectUuid>, StoreError> {
         let service = self.service;
         let list = service.list.read();
         if list.personal.is_empty() {
@@ -185,7 +188,11 @@ impl SuppressionScreener<'_> {
         let schema = service.catalog.formats.schema(&object.media_type);
 
         // Most objects share no digest with anything that was withdrawn.
-        let hits = if list.has_withdrawn() { self.find_listed_digests(&list, schema, object) } else { BTreeMap::new() };
+        let hits = if list.has_withdrawn_version_digests() {
+            self.find_listed_digests(&list, schema, object)
+        } else {
+            BTreeMap::new()
+        };
         if hits.is_empty() {
             return Ok(None);
         }
@@ -223,7 +230,7 @@ impl SuppressionScreener<'_> {
         mut hits: Vec<(KeyedDigest, &DigestMatch)>,
     ) -> Result<Option<ReturnedContent>, StoreError> {
         // If it is the same object and its source numbers the versions, the number often settles it.
-        let is_same_object = screened.is_same_object(withdrawn);
+        let is_same_object = screened.is_own_withdrawn_object(withdrawn);
         if is_same_object && screened.has_source_version {
             // The source has sent the withdrawn version again, or an older one.
             if screened.object.version <= withdrawn.version {
@@ -244,7 +251,7 @@ impl SuppressionScreener<'_> {
         // being served anyway.
         if screened.may_be_copy_of(withdrawn, &hits) {
             let details = screened.details.get_or_init(|| self.digest_details(screened.schema, screened.object));
-            if self.is_unserved_copy(withdrawn, &screened.object.uuid, details)? {
+            if self.is_copy_restoring_withdrawn_content(withdrawn, &screened.object.uuid, details)? {
                 return Ok(Some(ReturnedContent::WHOLE_OBJECT));
             }
         }
@@ -258,7 +265,7 @@ impl SuppressionScreener<'_> {
 
     /// Whether an object that has all the content of a withdrawn version also has all its `details`, and some of this
     /// is no longer served.
-    fn is_unserved_copy(
+    fn is_copy_restoring_withdrawn_content(
         &mut self,
         withdrawn: &WithdrawnVersionDigests,
         object: &ObjectUuid,
@@ -293,7 +300,7 @@ impl SuppressionScreener<'_> {
         let mut whole = key.digest_exact_content(schema, &object.units);
         whole.push(key.digest_object_uuid(&object.uuid));
         for digest in whole {
-            record_if_listed(list, &mut hits, digest, DigestMatch { source: None, tlp: object.marking.tlp });
+            record_hit_if_digest_listed(list, &mut hits, digest, DigestMatch { source: None, tlp: object.marking.tlp });
         }
 
         // Then the identities, values and texts in each unit.
@@ -301,7 +308,7 @@ impl SuppressionScreener<'_> {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
                 let digest = key.digest_fingerprint(&fingerprint);
                 let hit = DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp };
-                record_if_listed(list, &mut hits, digest, hit);
+                record_hit_if_digest_listed(list, &mut hits, digest, hit);
             }
         }
 
@@ -326,7 +333,7 @@ impl SuppressionScreener<'_> {
 
             // After a source-protection withdrawal, a copy served under a stricter label does not exempt the content.
             let tlp = if withdrawn.class.0 == WithdrawReason::SourceProtection { hit.tlp } else { Tlp::Red };
-            if is_refused && !self.is_served(&withdrawn.object, *digest, hit, tlp)? {
+            if is_refused && !self.is_digest_still_served(&withdrawn.object, *digest, hit, tlp)? {
                 return Ok(Some(hit));
             }
         }
@@ -334,7 +341,7 @@ impl SuppressionScreener<'_> {
     }
 
     /// Whether any served object, such as the withdrawn one's successor, has this digest under `tlp` or a less restrictive label.
-    fn is_served(
+    fn is_digest_still_served(
         &mut self,
         withdrawn: &ObjectUuid,
         digest: KeyedDigest,

@@ -22,7 +22,7 @@ use super::key::{KeyedDigest, SuppressionKey};
 const PENDING: &str = "suppression/pending/";
 const PAGE: usize = 64;
 
-/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::mark_pending`].
+/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::flag_pending_withdrawals`].
 pub(crate) fn build_pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
 ) -> Vec<(String, Option<Vec<u8>>)> {
@@ -43,7 +43,7 @@ pub(crate) fn build_pending_rows<'r>(
 }
 
 impl SuppressionService {
-    pub(crate) fn mark_pending(&self) {
+    pub(crate) fn flag_pending_withdrawals(&self) {
         self.has_pending.store(true, Ordering::SeqCst);
     }
 
@@ -54,7 +54,7 @@ impl SuppressionService {
             // A correction is often stored before its withdrawal.
             *compared = None;
             // After a failure, the next call tries again.
-            self.move_pending_into_list().inspect_err(|_| self.mark_pending())?;
+            self.move_pending_into_list().inspect_err(|_| self.flag_pending_withdrawals())?;
         }
 
         *compared = self.record_corrections(*compared)?;
@@ -158,7 +158,7 @@ impl WithdrawnVersionDigests {
 
             // Only the newest version is compared as a whole, because a correction may revert to an earlier one.
             if is_personal && self.is_newest {
-                self.add_details(key, schema, &unit);
+                self.add_title_and_detail_digests(key, schema, &unit);
             }
         }
 
@@ -177,7 +177,7 @@ impl WithdrawnVersionDigests {
     /// Adds a fingerprint to the identities, which are refused by themselves, to the content, or to both.
     fn add_fingerprint(&mut self, key: &SuppressionKey, fingerprint: &Fingerprint) {
         let digest = key.digest_fingerprint(fingerprint);
-        if self.is_identity(fingerprint) {
+        if self.is_identifying_fingerprint(fingerprint) {
             self.identities.push(digest);
         }
 
@@ -189,7 +189,7 @@ impl WithdrawnVersionDigests {
     }
 
     /// Whether a fingerprint alone identifies withdrawn content.
-    fn is_identity(&self, fingerprint: &Fingerprint) -> bool {
+    fn is_identifying_fingerprint(&self, fingerprint: &Fingerprint) -> bool {
         // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own
         // objects and withdrawals for an error are exempt, because they may be corrected.
         let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
@@ -205,7 +205,7 @@ impl WithdrawnVersionDigests {
     }
 
     /// Adds the title and the other details of a unit.
-    fn add_details(&mut self, key: &SuppressionKey, schema: &dyn Schema, unit: &Unit) {
+    fn add_title_and_detail_digests(&mut self, key: &SuppressionKey, schema: &dyn Schema, unit: &Unit) {
         for (digest, is_title) in key.digest_unit_details(schema, unit) {
             if is_title { self.title = Some(digest) } else { self.details.push(digest) }
         }

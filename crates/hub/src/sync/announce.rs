@@ -25,7 +25,7 @@ pub(crate) async fn handle_writer_events(
     while let Some(event) = events.recv().await {
         match event {
             // A batch of entries has been signed: tell the peers.
-            WriterEvent::FlushSigned(flush) => announce_flush(&sync, flush, &sign_us).await,
+            WriterEvent::FlushSigned(flush) => announce_newly_signed_leaves(&sync, flush, &sign_us).await,
 
             // Before it signs anything, the writer has its log compared with the peers' copies. Either that check
             // (the gate) passes, or a peer has more, and the recovery task is woken.
@@ -76,9 +76,9 @@ pub(crate) async fn handle_writer_events(
 }
 
 /// Tells peers about newly signed leaves, and wakes the direct deliveries that waited for the signature.
-async fn announce_flush(sync: &Replicator, flush: FlushSigned, sign_us: &AtomicU64) {
+async fn announce_newly_signed_leaves(sync: &Replicator, flush: FlushSigned, sign_us: &AtomicU64) {
     if flush.first.0 == 0
-        && let Err(error) = sync.log.data_dir.mark_log_begun(&sync.log.origin)
+        && let Err(error) = sync.log.data_dir.mark_log_generation_signed(&sync.log.origin)
     {
         tracing::error!(%error, "cannot record that the log has its first signature");
     }

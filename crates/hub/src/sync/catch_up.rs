@@ -44,7 +44,7 @@ async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Insta
     let mut last_missing = 0;
 
     while Instant::now() < deadline.min(last_progress + max_wait) {
-        survey.ask_connected_peers(sync).await;
+        survey.ask_peers_for_log_sizes(sync).await;
         let missing = count_missing_leaves(sync, &survey.sizes);
         if missing == 0 && survey.has_enough_answers() {
             return true;
@@ -75,7 +75,7 @@ impl LogSizeSurvey {
     }
 
     /// Asks the connected peers that have not answered yet.
-    async fn ask_connected_peers(&mut self, sync: &Replicator) {
+    async fn ask_peers_for_log_sizes(&mut self, sync: &Replicator) {
         let peers =
             sync.network.peers().into_iter().filter(|peer| !peer.limited && self.unanswered.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::Replicator;
 use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope};
 use crate::log::opening_backup;
-use crate::log::outbox::{self, NEVER, find_leaf};
+use crate::log::outbox::{self, NEVER, find_leaf_binding_header};
 
 /// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
@@ -231,7 +231,7 @@ fn schedule_retry(sync: &Replicator, number: QueueNumber, queued: Queued) -> Res
 /// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
 fn build_delivery(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
     let Some(index) = queued.index else { return Ok(None) };
-    let Some((log, leaf, digest)) = find_leaf(&sync.log, index, &queued.body) else { return Ok(None) };
+    let Some((log, leaf, digest)) = find_leaf_binding_header(&sync.log, index, &queued.body) else { return Ok(None) };
     let Some(head) = sync.store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
     let Some(envelope) = sync.store.envelopes.envelope(&digest)? else { return Ok(None) };
 
@@ -244,7 +244,7 @@ fn build_delivery(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>
 }
 
 fn is_envelope_erased(sync: &Replicator, queued: &Queued) -> bool {
-    let leaf = queued.index.and_then(|index| find_leaf(&sync.log, index, &queued.body));
+    let leaf = queued.index.and_then(|index| find_leaf_binding_header(&sync.log, index, &queued.body));
     leaf.is_some_and(|(_, _, digest)| sync.store.envelopes.is_erased(&digest).unwrap_or(false))
 }
 
@@ -366,7 +366,7 @@ fn ingest_delivery(
     let DeliveryHead { log, index, leaf, .. } = delivery.head;
 
     // Copy a backup now, because the next step consumes its bytes.
-    let backup = copy_if_backup_to_keep(sync, &log, &header, &delivery.envelope);
+    let backup = copy_envelope_if_peer_backup(sync, &log, &header, &delivery.envelope);
 
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
@@ -396,7 +396,7 @@ fn ingest_delivery(
 }
 
 /// The digest and stored form of an envelope, if it may be a backup that this hub keeps for the owner of `log`.
-fn copy_if_backup_to_keep(
+fn copy_envelope_if_peer_backup(
     sync: &Replicator,
     log: &LogId,
     header: &EnvelopeHeader,

@@ -244,7 +244,7 @@ pub(super) fn ingest_batch(
     // Processing consumes the batch, so first note where each envelope is in its owner's log.
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
-    let results = parallel::with_urgency(is_urgent, || ingest::receive_envelopes(ingest, batch))?;
+    let results = parallel::run_with_urgency_flag(is_urgent, || ingest::receive_envelopes(ingest, batch))?;
 
     // There is one result for each envelope, in the same order. A bad one does not affect the others.
     let mut refused = BTreeSet::new();

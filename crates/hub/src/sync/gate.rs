@@ -30,7 +30,7 @@ const SUBSCRIPTION_PERIOD: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks all peers until the start-up check passes, and then one peer at a time.
-pub async fn watch_own_log(sync: Arc<Replicator>) {
+pub async fn poll_peers_about_own_log(sync: Arc<Replicator>) {
     // Once a peer subscribes to this process, another node cannot be holding all sessions.
     let mut heard = false;
     loop {
@@ -42,10 +42,10 @@ pub async fn watch_own_log(sync: Arc<Replicator>) {
         if !(is_open && heard) && is_other_node_connected(&sync).await {
             pause_for_other_node(&sync);
         } else if is_open {
-            query_next_peer(&sync).await;
+            check_head_with_next_peer(&sync).await;
         } else {
             resume_after_other_node(&sync);
-            query_all_peers(&sync).await;
+            check_head_with_all_peers(&sync).await;
         }
     }
 }
@@ -89,7 +89,7 @@ fn resume_after_other_node(sync: &Replicator) {
 }
 
 /// Asks every peer at once, then tells the writer that the round is complete, unless more peers connected meanwhile.
-async fn query_all_peers(sync: &Arc<Replicator>) {
+async fn check_head_with_all_peers(sync: &Arc<Replicator>) {
     let connected = || -> BTreeSet<HubId> { unrestricted_peers(sync).into_iter().map(|peer| peer.hub).collect() };
     let queried = connected();
     let mut questions = JoinSet::new();
@@ -105,7 +105,7 @@ async fn query_all_peers(sync: &Arc<Replicator>) {
 }
 
 /// Asks the next peer in turn. Later appends are signed only if that peer knows no newer head.
-pub(crate) async fn query_next_peer(sync: &Arc<Replicator>) {
+pub(crate) async fn check_head_with_next_peer(sync: &Arc<Replicator>) {
     let peers = unrestricted_peers(sync);
     let turn = sync.log.state.advance_peer_index();
     if let Some(peer) = peers.get(turn % peers.len().max(1)) {
@@ -147,14 +147,14 @@ pub(crate) fn compare_and_report_peer_head(sync: &Replicator, from: HubId, head:
     if extends_log_with_retired_keys(sync, head) {
         return tracing::error!(hub = %from, "somebody signs this log with keys that were replaced; they were stolen");
     }
-    match compare_with_local_log(sync, head) {
+    match check_peer_head_for_contradiction(sync, head) {
         Ok(view) => sync.log.writer.peer_head(from, view),
         Err(error) => tracing::error!(%error, "a peer's head of this log cannot be compared"),
     }
 }
 
 /// Compares a peer's tree head with the local log. Only signed leaves can be contradicted, since later ones were never released.
-fn compare_with_local_log(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
+fn check_peer_head_for_contradiction(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
     let peer_head = Head { size: head.checkpoint.size, root: head.checkpoint.root };
     let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
     let tree = sync.store.logs.tree(&sync.log.id)?;

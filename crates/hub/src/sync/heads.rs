@@ -27,7 +27,10 @@ pub(super) async fn find_differing_peer_heads(sync: &Replicator, hub: HubId) -> 
     Ok(news)
 }
 
-pub(super) fn answer_comparison(sync: &Replicator, request: &HeadRangeDigest) -> Result<HeadsComparison, StoreError> {
+pub(super) fn answer_heads_comparison_request(
+    sync: &Replicator,
+    request: &HeadRangeDigest,
+) -> Result<HeadsComparison, StoreError> {
     Ok(HeadsComparison::answer(&sync.store.logs.heads()?, request))
 }
 

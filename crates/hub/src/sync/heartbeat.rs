@@ -140,8 +140,8 @@ impl HeartbeatWriter {
 
             // Ask a peer for its copy of our log. An idle second node writes only these leaves, so this is where it
             // shows.
-            gate::query_next_peer(&self.sync).await;
-            self.write_overdue(&mut overdue).await;
+            gate::check_head_with_next_peer(&self.sync).await;
+            self.write_overdue_leaves(&mut overdue).await;
         }
     }
 
@@ -161,7 +161,7 @@ impl HeartbeatWriter {
     }
 
     /// Writes the due leaves in cancellable steps, because after an import either kind of leaf can take minutes of reading.
-    async fn write_overdue(&self, overdue: &mut VecDeque<DueLeaf>) {
+    async fn write_overdue_leaves(&self, overdue: &mut VecDeque<DueLeaf>) {
         while let Some(due) = overdue.front().copied() {
             let more = cresset_tasks::block_in_place(|| match due {
                 DueLeaf::Heads => self.catch_up_or_write_heads(),
@@ -242,7 +242,7 @@ impl HeartbeatWriter {
     /// Logs this hub's queued receipts in one leaf of the time slot that begins at `start`. Returns whether another
     /// leaf has to follow.
     fn write_slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
-        let queued = truncate_to_slot(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
+        let queued = take_statements_fitting_slot_leaf(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
         let numbers = queued.iter().map(|(number, _)| *number).collect();
 
         // A full slot takes megabytes in each of its forms, so each form is consumed by the next.
@@ -316,7 +316,7 @@ fn random_fraction_of(whole: Duration) -> Duration {
 }
 
 /// The first queued receipts and other statements that fit into one time-slot leaf's audit record; the rest wait.
-fn truncate_to_slot(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
+fn take_statements_fitting_slot_leaf(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
     let mut total = AUDIT_FRAMING_BYTES;
     queued.retain(|(_, bytes)| {
         total = total.saturating_add(bytes.len());
@@ -371,7 +371,7 @@ mod tests {
         assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
 
         let mut overdue = VecDeque::from([DueLeaf::Heads]);
-        assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());
+        assert!(heartbeat.write_overdue_leaves(&mut overdue).now_or_never().is_none());
         assert_eq!((heartbeat.logged_heads.lock().frontier.size().0, overdue.len()), (ENTRIES_PER_READ, 1));
         assert!(!heartbeat.logged_heads.lock().ingest_next_heads_page(&heartbeat.sync).unwrap());
     }

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use super::envelopes::{self, EnvelopeFetcher};
 use super::{ReplicationStatus, Replicator};
 use crate::ingest::{self, ArrivalRoute, ReceivedEnvelope};
-use crate::log::relay::may_fetch;
+use crate::log::relay::may_fetch_envelope;
 use crate::supervisor::Supervisor;
 
 /// Commits that a task may be behind before replication waits for it.
@@ -50,7 +50,7 @@ impl SortedEnvelopes {
         let mut sorted = Self::default();
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             let Some(header) = entry.header() else { continue };
-            if !may_fetch(&sync.log, header.terms().relay) {
+            if !may_fetch_envelope(&sync.log, header.terms().relay) {
                 continue;
             }
 

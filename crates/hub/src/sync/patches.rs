@@ -176,7 +176,7 @@ impl PatchExpander {
         // redacts each version and so never has a base. It then needs only the newest. The exception is our own
         // objects: we need all their versions, to be able to withdraw them.
         let is_dispensable = progress.fetched.contains(&uuid) && !is_newest && !is_log_owner(&sync.log, sync.me, log);
-        let has_fetched = match self.expand_or_fetch(&waiting, is_dispensable).await {
+        let has_fetched = match self.apply_patch_or_fetch_view(&waiting, is_dispensable).await {
             Ok(has_fetched) => has_fetched,
             Err(error) => return block_in_place(|| hide_outdated_and_record_failure(sync, waiting, &error)),
         };
@@ -195,7 +195,11 @@ impl PatchExpander {
     /// Stores the whole version (view) of an object that arrived as a patch, a difference from its base version.
     /// Applies the patch if possible, and otherwise downloads the whole version, unless `is_dispensable` allows
     /// dropping it. Returns whether it was downloaded.
-    async fn expand_or_fetch(&self, waiting: &WaitingPatch, is_dispensable: bool) -> Result<bool, AttemptError> {
+    async fn apply_patch_or_fetch_view(
+        &self,
+        waiting: &WaitingPatch,
+        is_dispensable: bool,
+    ) -> Result<bool, AttemptError> {
         let sync = &*self.sync;
         let ObjectRef { log, index, .. } = waiting.object;
 
@@ -232,7 +236,7 @@ impl PatchExpander {
 
 /// Whether the base of a patch is still in the inbox, and has some time left to arrive.
 fn should_wait_for_base(sync: &Replicator, waiting: &WaitingPatch, opened: &OpenedPatch) -> Result<bool, StoreError> {
-    if seconds_waited(waiting, sync.log.now()) >= BASE_WAIT_S {
+    if seconds_since_first_failure(waiting, sync.log.now()) >= BASE_WAIT_S {
         return Ok(false);
     }
     let base = block_in_place(|| sync.store.queues.inbox_entry(&waiting.object.log, opened.patch.base.index))?;
@@ -249,7 +253,7 @@ fn open_patch(sync: &Replicator, object: ObjectRef) -> Result<Option<OpenedPatch
 }
 
 fn admit_whole_view(sync: &Replicator, opened: OpenedPatch, whole: Zeroizing<Vec<u8>>) -> Result<(), AttemptError> {
-    if opened.receive_expanded(&sync.ingest, whole)? == IngestOutcome::Postponed {
+    if opened.ingest_reconstructed_payload(&sync.ingest, whole)? == IngestOutcome::Postponed {
         Err(AttemptError::Postponed)
     } else {
         Ok(())
@@ -277,7 +281,7 @@ async fn fetch_whole_view(sync: &Replicator, request: &ViewRequest) -> Result<Ze
 }
 
 /// Seconds since the first failure.
-fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
+fn seconds_since_first_failure(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
     waiting.failure.as_ref().map_or(0, |failure| now.0.saturating_sub(failure.since.0))
 }
 
@@ -313,7 +317,7 @@ fn hide_outdated_and_record_failure(
         return waiting.remove(&sync.store);
     }
 
-    waiting.failure = Some(build_failure_with_backoff(error, seconds_waited(&waiting, now), now));
+    waiting.failure = Some(build_failure_with_backoff(error, seconds_since_first_failure(&waiting, now), now));
     waiting.save(&sync.store)
 }
 
@@ -336,7 +340,7 @@ fn must_hide_served_version(
         Ok(served_marking) => !served_marking.at_least_as_strict_as(&waiting.marking),
         Err(_) => true,
     };
-    is_stricter || seconds_waited(waiting, now) >= GRACE_S || is_expired(waiting, now)
+    is_stricter || seconds_since_first_failure(waiting, now) >= GRACE_S || is_expired(waiting, now)
 }
 
 /// Whether a failed patch has expired, is obsolete, or has been refused for too long.
@@ -347,7 +351,7 @@ fn should_give_up(
     now: UnixSeconds,
 ) -> bool {
     let ObjectRef { version, index, .. } = waiting.object;
-    let waited = seconds_waited(waiting, now);
+    let waited = seconds_since_first_failure(waiting, now);
     let is_refused = matches!(error, AttemptError::Refused);
 
     let is_superseded = served.is_some_and(|record| (record.object.version, record.object.index) > (version, index));

@@ -23,7 +23,7 @@ use cresset_provenance::logs::peers::HeadObservation;
 use tokio::sync::mpsc;
 
 use super::{ReplicationStatus, Replicator, SeenCheckpoint, evidence, gate, heads};
-use crate::log::relay::may_fetch;
+use crate::log::relay::may_fetch_envelope;
 use crate::sync::lanes::FetchLanes;
 use crate::sync::roster_push::PushTask;
 
@@ -255,7 +255,7 @@ impl ReplicationTask {
                 continue;
             }
             // A header that this version cannot read goes to the inbox too, which defers it.
-            if entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay)) {
+            if entry.header().is_none_or(|header| may_fetch_envelope(&self.sync.log, header.terms().relay)) {
                 rows.push(index);
             }
         }

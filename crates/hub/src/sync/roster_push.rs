@@ -64,7 +64,7 @@ impl RosterPusher {
             match self.synchronise_membership().await {
                 Ok(true) => {
                     // Record that the peer confirms this version, and return to the slow, regular rhythm.
-                    self.sync.membership.record_agreement(self.hub, version);
+                    self.sync.membership.record_peer_roster_confirmation(self.hub, version);
                     pause = REPEAT_PERIOD;
                     retry = RETRY_MIN;
                 }

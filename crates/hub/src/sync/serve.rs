@@ -39,7 +39,7 @@ impl Serve for StoreServer {
     fn log(&self, _: &Peer, request: LogRequest) -> LogResponse {
         let response = self.replicator().and_then(|sync| match request {
             LogRequest::Heads(query) => {
-                heads::answer_comparison(sync, &query).map(LogResponse::Heads).map_err(to_rejection)
+                heads::answer_heads_comparison_request(sync, &query).map(LogResponse::Heads).map_err(to_rejection)
             }
             LogRequest::Checkpoint(log) => load_checkpoint(sync, &log).map(LogResponse::Checkpoint),
             LogRequest::Path(query) => {

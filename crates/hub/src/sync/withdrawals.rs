@@ -47,7 +47,9 @@ pub(crate) async fn run_receipt_polling_loop(sync: Arc<Replicator>) {
         }
         pause = (pause * 2).min(ASK_PAUSE_MAX);
         match cresset_tasks::block_in_place(|| sync.withdrawals.list_pending_records()) {
-            Ok(recalls) => poll_peers_for_receipts(&sync, &recalls, |recall, hub| !recall.is_settled_with(hub)).await,
+            Ok(recalls) => {
+                poll_peers_for_receipts(&sync, &recalls, |recall, hub| !recall.needs_no_further_receipt_from(hub)).await
+            }
             Err(error) => tracing::error!(%error, "the register of withdrawals cannot be read"),
         }
     }

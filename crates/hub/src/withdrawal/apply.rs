@@ -54,7 +54,7 @@ impl Withdrawals {
         // Crossing the limit also stops the destructions that were scheduled before.
         if !was_mass && recent.exceeds_mass_limit(log_size) {
             tracing::warn!(hub = %origin, "a mass withdrawal: nothing more is destroyed until a person confirms it");
-            self.add_open_cases(origin, partner, &mut cases)?;
+            self.add_open_cases_to_batch(origin, partner, &mut cases)?;
         }
 
         // Write it all together: the hiding, the cases, the follow-up on derived objects, and the new count.
@@ -104,7 +104,7 @@ impl Withdrawals {
 
     /// Tells the suppression list, the destruction and the cascade to derived objects that there are new cases.
     fn wake_background_tasks(&self) {
-        self.publisher.suppressions().mark_pending();
+        self.publisher.suppressions().flag_pending_withdrawals();
         self.due.notify_one();
         self.cascading.notify_one();
         self.revision.fetch_add(1, Ordering::SeqCst);
@@ -160,7 +160,7 @@ impl Withdrawals {
     }
 
     /// Adds the stored open cases of the same origin and partner to a batch.
-    fn add_open_cases(
+    fn add_open_cases_to_batch(
         &self,
         origin: HubId,
         partner: Option<ConsortiumId>,

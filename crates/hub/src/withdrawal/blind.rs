@@ -19,7 +19,7 @@ impl Withdrawals {
     }
 
     /// Withdrawals since `withdrawn_since` of objects published by `published_until`, newest first. Skips tracked copies.
-    pub fn list_untracked_withdrawals(
+    pub fn list_withdrawals_of_untracked_copies(
         &self,
         withdrawn_since: UnixSeconds,
         published_until: UnixSeconds,

@@ -40,7 +40,7 @@ const RETRY: Duration = Duration::from_secs(10);
 pub async fn run_cascade_loop(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog().subscribe();
     loop {
-        match cresset_tasks::block_in_place(|| service.run_cascade_round()) {
+        match cresset_tasks::block_in_place(|| service.propagate_withdrawals_to_derived_objects()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 tokio::select! {
@@ -68,7 +68,10 @@ pub(super) fn queue_dependents_check(uuid: &ObjectUuid, update: &mut WithdrawalB
 }
 
 /// The parents that this hub has not opened. Those of the object's own hub do not count, since that hub takes back both together.
-fn unopened_parents<'p>(derived: &'p ObjectRecord, parents: &'p [Parent]) -> impl Iterator<Item = &'p Parent> {
+fn unopened_parents_from_other_hubs<'p>(
+    derived: &'p ObjectRecord,
+    parents: &'p [Parent],
+) -> impl Iterator<Item = &'p Parent> {
     parents.iter().filter(move |parent| parent.source.is_none() && parent.origin != derived.origin)
 }
 
@@ -93,12 +96,12 @@ impl Withdrawals {
     }
 
     /// One round; returns whether there may be more to do.
-    pub(super) fn run_cascade_round(&self) -> Result<bool, ServiceError> {
+    pub(super) fn propagate_withdrawals_to_derived_objects(&self) -> Result<bool, ServiceError> {
         // Run all steps even if one fails.
         let rebuilt = self.resolve_pending_inputs();
         let stored = self.propagate_next_change_page();
         let withdrawn = self.propagate_queued_input_changes();
-        self.recheck_early_arrivals()?;
+        self.recheck_copies_awaiting_parents()?;
         Ok(rebuilt? | stored? | withdrawn?)
     }
 
@@ -204,7 +207,9 @@ impl Withdrawals {
         let parents = dependents::load_parents(&self.publisher, record)?;
         let sources = dependents::record_discovered_inputs(&self.publisher, record, &parents)?;
 
-        if record.standing == ObjectStatus::Admitted && unopened_parents(record, &parents).next().is_some() {
+        if record.standing == ObjectStatus::Admitted
+            && unopened_parents_from_other_hubs(record, &parents).next().is_some()
+        {
             let name = rows::key_for_leaf(EARLY, &record.object.log, record.object.index);
             self.store.cursors.change_cursors(vec![rows::encode_row(name, &record.object)])?;
         }
@@ -214,7 +219,7 @@ impl Withdrawals {
     }
 
     /// Examines the copies that arrived before one of their parents.
-    fn recheck_early_arrivals(&self) -> Result<(), ServiceError> {
+    fn recheck_copies_awaiting_parents(&self) -> Result<(), ServiceError> {
         if self.store.cursors.cursors_from(EARLY, "", 1)?.is_empty() {
             return Ok(());
         }
@@ -223,7 +228,7 @@ impl Withdrawals {
             for (_, row) in self.store.cursors.cursors_from(&format!("{EARLY}{}/", log.id), "", EARLY_PER_LOG_MAX)? {
                 let copy: ObjectRef =
                     minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
-                if self.resolve_early_arrival(&copy)? {
+                if self.resolve_copy_awaiting_parent(&copy)? {
                     self.store.cursors.remove_cursor(&rows::key_for_leaf(EARLY, &copy.log, copy.index))?;
                 }
             }
@@ -233,22 +238,22 @@ impl Withdrawals {
 
     /// Checks a received copy that arrived before one of its parents, and hides it if that parent was withdrawn or
     /// superseded. Returns whether the copy no longer waits for a parent.
-    fn resolve_early_arrival(&self, copy: &ObjectRef) -> Result<bool, ServiceError> {
+    fn resolve_copy_awaiting_parent(&self, copy: &ObjectRef) -> Result<bool, ServiceError> {
         let copies = self.store.catalog.object_records(&copy.uuid)?;
         let served = copies.iter().find(|record| record.object == *copy && record.standing == ObjectStatus::Admitted);
         let Some(record) = served else { return Ok(true) };
 
         // A hub that was away never opens an input that was taken back, and knows only its leaf.
         let parents = dependents::load_parents(&self.publisher, record)?;
-        for parent in unopened_parents(record, &parents) {
+        for parent in unopened_parents_from_other_hubs(record, &parents) {
             if self.is_withdrawn_or_superseded(parent)? {
-                self.hide_received(record)?;
+                self.hide_received_derived_object(record)?;
                 return Ok(true);
             }
         }
 
         let is_recent = self.log.now().0 < record.stored.0.saturating_add(EARLY_WAIT_S);
-        if is_recent && unopened_parents(record, &parents).next().is_some() {
+        if is_recent && unopened_parents_from_other_hubs(record, &parents).next().is_some() {
             return Ok(false);
         }
 

@@ -148,7 +148,7 @@ impl Withdrawals {
         let mut erasure = Erasure { cause, now, update, own_copies: Vec::new(), envelopes: Vec::new() };
         let mut outcomes = Vec::new();
         for record in records {
-            outcomes.extend(self.add_to_erasure(record, unheld, &mut erasure)?);
+            outcomes.extend(self.queue_copy_destruction_unless_held(record, unheld, &mut erasure)?);
         }
 
         self.commit_erasure(erasure)?;
@@ -158,7 +158,7 @@ impl Withdrawals {
     /// Adds the destruction of one stored copy to `erasure`, a batch that the caller commits. If a legal hold
     /// forbids destroying it, it is hidden instead and the ground is recorded. With `UnheldCopies::Keep`, only such
     /// holds are handled, and any other copy is left alone, with the result `None`.
-    fn add_to_erasure(
+    fn queue_copy_destruction_unless_held(
         &self,
         copy: &ObjectRecord,
         unheld: UnheldCopies,

@@ -132,7 +132,7 @@ impl Withdrawals {
         }
         let withdrawals = {
             let _intake = intake.lock();
-            self.apply_and_remove_supersessions(self.log.me, log, found)?
+            self.apply_supersessions_and_return_withdrawals(self.log.me, log, found)?
         };
 
         // A local withdrawal in progress would look like one that a crash interrupted.
@@ -158,7 +158,12 @@ impl Withdrawals {
         let is_own_log = origin.id == self.log.me;
         let private =
             leaves.clone().filter(|(_, leaf)| is_own_log && leaf.kind == LeafKind::Private && leaf.flags.urgent);
-        let own_targets = unshared::resolve_targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
+        let own_targets = unshared::resolve_private_withdrawal_targets(
+            &self.store,
+            log,
+            private,
+            origin.logs.iter().map(|log| log.id),
+        )?;
 
         let mut found = Vec::new();
         for (index, leaf) in leaves {
@@ -187,14 +192,14 @@ impl Withdrawals {
 
         let _intake = intake.lock();
         let mut copies = Vec::new();
-        for FoundLeaf { withdrawal, .. } in self.apply_and_remove_supersessions(origin, log, found)? {
+        for FoundLeaf { withdrawal, .. } in self.apply_supersessions_and_return_withdrawals(origin, log, found)? {
             copies.push((withdrawal, self.find_copy_at_leaf(&withdrawal.log, withdrawal.index)?));
         }
         self.hide_copies_and_open_cases(origin, log_size, self.extend_to_other_copies(copies)?)
     }
 
     /// Applies the leaves that only supersede their target, and returns the others.
-    fn apply_and_remove_supersessions<'l>(
+    fn apply_supersessions_and_return_withdrawals<'l>(
         &self,
         origin: HubId,
         log: &LogId,
@@ -263,8 +268,10 @@ impl Withdrawals {
     ) -> Result<Option<LoggedWithdrawal>, StoreError> {
         let at = leaf.time.min(self.log.now());
         let target = match (leaf.kind, leaf.flags.withdraw) {
-            (LeafKind::Withdraw, Some(class)) => self.find_public_target(origin, leaf, class)?,
-            (LeafKind::Private, _) if leaf.flags.urgent => self.find_private_target(origin, leaf, own_targets)?,
+            (LeafKind::Withdraw, Some(class)) => self.find_public_withdrawal_target(origin, leaf, class)?,
+            (LeafKind::Private, _) if leaf.flags.urgent => {
+                self.find_private_withdrawal_target(origin, leaf, own_targets)?
+            }
             _ => None,
         };
 
@@ -273,7 +280,7 @@ impl Withdrawals {
     }
 
     /// Looks up the leaf that a WITHDRAW names by its hash, in every generation of the origin's log.
-    fn find_public_target(
+    fn find_public_withdrawal_target(
         &self,
         origin: &HubEntry,
         leaf: &Leaf,
@@ -293,7 +300,7 @@ impl Withdrawals {
     }
 
     /// Looks up the direct view, or the own unshared version, that a PRIVATE leaf withdraws.
-    fn find_private_target(
+    fn find_private_withdrawal_target(
         &self,
         origin: &HubEntry,
         leaf: &Leaf,

@@ -62,7 +62,9 @@ impl Withdrawals {
             // Find the parts of the input that have become stricter (raised), and act if they affect this object.
             let raised = match raised_by_input.entry(dependent.source) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => new.insert(self.find_raised_parts(&dependent.source, input_versions, now)?),
+                Entry::Vacant(new) => {
+                    new.insert(self.find_more_strictly_marked_parts(&dependent.source, input_versions, now)?)
+                }
             };
             self.apply_input_restriction(&dependent, raised)?;
         }
@@ -70,7 +72,7 @@ impl Withdrawals {
     }
 
     /// The parts of an input that one of `versions` marks more strictly.
-    fn find_raised_parts(
+    fn find_more_strictly_marked_parts(
         &self,
         input: &LineageSource,
         versions: &RangeInclusive<ObjectVersion>,
@@ -85,7 +87,7 @@ impl Withdrawals {
     fn apply_input_restriction(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<(), ServiceError> {
         if let Some(class) = self.withdrawal_class_for_restricted_input(dependent, raised)? {
             self.withdraw_or_hide_dependent(dependent, class, INPUT_RESTRICTED)?;
-        } else if self.has_lost_access_to_subject(dependent)? {
+        } else if self.is_annotated_object_now_unshared(dependent)? {
             self.withdraw_or_hide_dependent(dependent, Class::Error, INPUT_UNSHARED)?;
         }
         Ok(())
@@ -107,13 +109,16 @@ impl Withdrawals {
             return Ok(None);
         }
 
-        let is_confirmed = raised.without_assumed().is_violated_by(catalog, &dependent.record, now)?;
+        let is_confirmed = raised.without_assumed_markings().is_violated_by(catalog, &dependent.record, now)?;
         let destroys = is_confirmed && !self.predates_upgrade(dependent)?;
         Ok(Some(if destroys { Class::SourceProtection } else { Class::Error }))
     }
 
     /// Whether a note is about another hub's object, of which this hub has since got the empty version that ends its access.
-    fn has_lost_access_to_subject(&self, Dependent { record, source, .. }: &Dependent) -> Result<bool, StoreError> {
+    fn is_annotated_object_now_unshared(
+        &self,
+        Dependent { record, source, .. }: &Dependent,
+    ) -> Result<bool, StoreError> {
         if !is_annotation(&record.object.uuid) || source.origin == self.log.me {
             return Ok(false);
         }
@@ -189,7 +194,7 @@ impl Withdrawals {
             return Ok(());
         }
         if record.origin != self.log.me {
-            return Ok(self.hide_received(record)?);
+            return Ok(self.hide_received_derived_object(record)?);
         }
 
         let object = record.object;
@@ -200,12 +205,12 @@ impl Withdrawals {
     }
 
     /// Stops serving another hub's derived object. Only its owner's withdrawal destroys it.
-    pub(super) fn hide_received(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    pub(super) fn hide_received_derived_object(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         if record.standing != ObjectStatus::Admitted {
             return Ok(());
         }
 
-        self.hide_outdated(record)?;
+        self.hide_copy_without_withdrawal(record)?;
         tracing::info!(object = %record.object.uuid.hyphenated(), "another hub's derived object is no longer served");
         Ok(())
     }

@@ -153,8 +153,8 @@ impl Withdrawals {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
         });
 
-        let withdrawn = self.log_missing_leaves(&request, &views)?;
-        self.register_and_delete_envelopes(&request, &withdrawn, journaled.at)?;
+        let withdrawn = self.log_missing_withdrawal_leaves(&request, &views)?;
+        self.record_withdrawal_and_delete_envelopes(&request, &withdrawn, journaled.at)?;
 
         // A request with skipped views stays unapplied, so that it is tried again.
         if withdrawn.len() < views.len() {
@@ -165,7 +165,7 @@ impl Withdrawals {
     }
 
     /// Logs the withdrawal of those views that lack one, as far as possible. Returns all that are withdrawn now.
-    fn log_missing_leaves(
+    fn log_missing_withdrawal_leaves(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],

@@ -46,9 +46,9 @@ use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::is_append_accepted;
 use crate::log::records::build_blinded_record;
-use crate::log::supersession::withdrawal_key;
+use crate::log::supersession::withdrawal_idempotency_key;
 use crate::publish::hold::queue;
-use crate::publish::versions::history::missing_record_error;
+use crate::publish::versions::history::missing_release_record_error;
 
 pub(super) const LEAVES_PER_APPEND: usize = 512;
 /// Retry while the writer's queue is full, as in a bulk import, which is when a withdrawal is likely to be needed.
@@ -216,7 +216,7 @@ impl Withdrawals {
     }
 
     /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
-    pub(crate) fn withdraw_late_history(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
+    pub(crate) fn withdraw_belatedly_logged_history_views(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
         let Some(recall) = self.find_record(&copy.object.uuid)? else { return Ok(()) };
         let mut views = self.publisher.catalog().load_history_views(copy)?;
         views.retain(|view| !recall.contains_view(&view.leaf));
@@ -264,7 +264,7 @@ impl Withdrawals {
         // Hide our copies, and only then enter it in the register of withdrawals: recovery after a crash skips
         // whatever is registered.
         self.hide_own_copies(own, request.class, self.log.now(), DestructionRule::ByClass)?;
-        self.register_and_delete_envelopes(request, &remaining, self.log.now())?;
+        self.record_withdrawal_and_delete_envelopes(request, &remaining, self.log.now())?;
 
         if let Some(name) = journal_entry {
             self.mark_applied(&name)?;
@@ -324,14 +324,15 @@ impl Withdrawals {
         // random secret `r`, so that only its recipients recognise it. In both cases, `true` makes the entry
         // urgent.
         let leaf = if view.is_direct {
-            let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(missing_record_error)?;
+            let opening =
+                self.store.logs.opening(&target.log, target.index)?.ok_or_else(missing_release_record_error)?;
             self.log.leaf_maker(true).build_private_leaf(record, withdrawal_binding(&opening.r, request.class))
         } else {
             self.log.leaf_maker(true).build_withdraw_leaf(record, target.leaf, request.class)
         };
 
         // By this key the log writer recognises a repeat of the same withdrawal.
-        let key = withdrawal_key(&target.leaf, request.class);
+        let key = withdrawal_idempotency_key(&target.leaf, request.class);
         Ok(NewLeaf { publish_key: Some(key), ..leaf })
     }
 

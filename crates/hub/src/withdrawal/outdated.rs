@@ -165,7 +165,7 @@ impl Withdrawals {
                 // It waits for review, and a reviewer must no longer be able to accept it.
                 ObjectStatus::Held => self.hide_in_batch(&record, update)?,
                 ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
-                    hide_served(&record.object, update);
+                    queue_hiding_of_copy(&record.object, update);
                 }
                 _ => {}
             }
@@ -174,9 +174,9 @@ impl Withdrawals {
     }
 
     /// Stops serving one admitted copy that nobody has withdrawn.
-    pub(super) fn hide_outdated(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    pub(super) fn hide_copy_without_withdrawal(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
-        hide_served(&record.object, &mut update);
+        queue_hiding_of_copy(&record.object, &mut update);
         self.store.update(update)
     }
 
@@ -216,7 +216,7 @@ impl Withdrawals {
     }
 }
 
-fn hide_served(copy: &ObjectRef, update: &mut WithdrawalBatch) {
+fn queue_hiding_of_copy(copy: &ObjectRef, update: &mut WithdrawalBatch) {
     update.standings.push((*copy, ObjectStatus::Withdrawn));
     update.cursors.push((superseded::hidden_marker_key(copy), Some(Vec::new())));
 }

@@ -35,7 +35,11 @@ impl Withdrawals {
     /// Hides what a restore or an earlier release has left in service. It needs no peer, and runs before anything is served.
     pub(crate) fn hide_superseded(&self) {
         // A hub must start on a full disk.
-        for result in [self.hide_own_superseded(), self.hide_predecessors_of_held(), self.hide_predecessors_of_lost()] {
+        for result in [
+            self.hide_own_superseded(),
+            self.hide_predecessors_of_unreviewed_versions(),
+            self.hide_predecessors_of_lost_versions(),
+        ] {
             if let Err(error) = result {
                 tracing::error!(%error, "superseded versions cannot be hidden; free some disk space and restart");
             }
@@ -43,7 +47,7 @@ impl Withdrawals {
     }
 
     /// Releases up to 0.4.0 went on serving the predecessors of a version that waits for review.
-    fn hide_predecessors_of_held(&self) -> Result<(), StoreError> {
+    fn hide_predecessors_of_unreviewed_versions(&self) -> Result<(), StoreError> {
         for (_, case) in review::load_cases(&self.review)? {
             let ReviewQueueCase::Received(held) = case else { continue };
             if self.store.catalog.current(&held.object.uuid)?.live().is_some()
@@ -59,7 +63,7 @@ impl Withdrawals {
         Ok(())
     }
 
-    fn hide_predecessors_of_lost(&self) -> Result<(), StoreError> {
+    fn hide_predecessors_of_lost_versions(&self) -> Result<(), StoreError> {
         for successor in DeliveredSuccessor::find_lost(&self.store)? {
             self.hide_predecessors_and_queue_dependents(&successor.object, &successor.marking)?;
         }

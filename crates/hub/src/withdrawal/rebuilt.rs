@@ -79,7 +79,7 @@ impl Withdrawals {
         if self.publisher.catalog().is_imported(uuid)? {
             return Ok(());
         }
-        let newest_by_class = self.find_newest_withdrawn(uuid)?;
+        let newest_by_class = self.newest_withdrawn_version_by_class(uuid)?;
 
         // The original reason and requester may have been lost in the restore.
         let recall = self.find_record(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
@@ -94,7 +94,10 @@ impl Withdrawals {
     }
 
     /// The newest version of a local object that was withdrawn with each class.
-    fn find_newest_withdrawn(&self, uuid: &ObjectUuid) -> Result<BTreeMap<Class, ObjectVersion>, ServiceError> {
+    fn newest_withdrawn_version_by_class(
+        &self,
+        uuid: &ObjectUuid,
+    ) -> Result<BTreeMap<Class, ObjectVersion>, ServiceError> {
         // Cases come oldest first, so the newest version of each class remains.
         let mut newest_by_class = BTreeMap::new();
         for case in self.list_cases_of_object(uuid)? {

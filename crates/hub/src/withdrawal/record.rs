@@ -116,11 +116,11 @@ impl WithdrawalRecord {
     pub fn is_overdue_at(&self, hub: &HubId, now: UnixSeconds) -> bool {
         let is_held = matches!(self.reports.get(hub), Some(ComplianceReport { receipt: Some(Receipt::Held(_)), .. }));
         let is_late = now.0 > self.at.0.saturating_add(DESTRUCTION_DEADLINE_S);
-        is_late && self.was_given_to(hub) && !is_held && !self.is_settled_with(hub)
+        is_late && self.was_given_to(hub) && !is_held && !self.needs_no_further_receipt_from(hub)
     }
 
     /// Whether a hub has nothing more to report.
-    pub fn is_settled_with(&self, hub: &HubId) -> bool {
+    pub fn needs_no_further_receipt_from(&self, hub: &HubId) -> bool {
         let receipt = self.reports.get(hub).and_then(|report| report.receipt.as_ref());
         receipt.is_some_and(|receipt| *receipt <= Receipt::Revoked) || self.list_views_visible_to(hub).is_empty()
     }
@@ -146,7 +146,7 @@ impl Withdrawals {
     /// Enters a logged withdrawal in the register, where this hub collects the other hubs' receipts for it. `views`
     /// are the withdrawn versions as they were sent to each group of hubs. Their encrypted messages (envelopes) are
     /// deleted, so that nobody can still fetch them or be sent them.
-    pub(super) fn register_and_delete_envelopes(
+    pub(super) fn record_withdrawal_and_delete_envelopes(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
@@ -210,7 +210,7 @@ impl Withdrawals {
         let others: Vec<HubId> = hubs.filter(|hub| *hub != self.log.me).collect();
 
         for recall in recalls {
-            let is_pending = others.iter().any(|hub| !recall.is_settled_with(hub));
+            let is_pending = others.iter().any(|hub| !recall.needs_no_further_receipt_from(hub));
             update.cursors.push(rows::encode_row(format!("{RECALL}{}", recall.uuid), recall));
             update.cursors.push((format!("{PENDING}{}", recall.uuid), is_pending.then(Vec::new)));
         }

@@ -64,7 +64,7 @@ impl Withdrawals {
 
         let remaining = self.exclude_withdrawn_views(&request, views)?;
         self.hide_covered_copies(&request, &remaining, at)?;
-        self.register_and_delete_envelopes(&request, &remaining, at)
+        self.record_withdrawal_and_delete_envelopes(&request, &remaining, at)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.

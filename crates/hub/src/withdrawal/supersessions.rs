@@ -46,7 +46,7 @@ impl Withdrawals {
             }
 
             // If we received a copy, state that we have acted: an auditor expects an answer.
-            self.acknowledge_view(origin, view, &mut update)?;
+            self.queue_supersession_acknowledgement(origin, view, &mut update)?;
         }
         if envelopes.is_empty() {
             return Ok(());
@@ -78,7 +78,12 @@ impl Withdrawals {
     }
 
     /// Acknowledges the end of a received copy, because an auditor expects an answer to every WITHDRAW.
-    fn acknowledge_view(&self, origin: HubId, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+    fn queue_supersession_acknowledgement(
+        &self,
+        origin: HubId,
+        view: &LeafRef,
+        update: &mut WithdrawalBatch,
+    ) -> Result<(), StoreError> {
         if origin != self.log.me && self.find_copy_at_leaf(&view.log, view.index)?.is_some() {
             update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
         }

@@ -46,7 +46,7 @@ impl Withdrawals {
             self.store
                 .cursors
                 .change_cursors(build_pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
-            self.publisher.suppressions().mark_pending();
+            self.publisher.suppressions().flag_pending_withdrawals();
         }
         self.store.cursors.set_cursor(BACKFILLED, &[1])
     }

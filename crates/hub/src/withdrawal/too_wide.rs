@@ -104,7 +104,7 @@ impl Withdrawals {
         let Some(table) = load_release_table(catalog, new)? else { return Ok(()) };
         let load_units =
             || Ok(catalog.open_if_readable(&new.object)?.map(|view| reorder_container_first(view.units())));
-        let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
+        let mut excluded = narrowing::find_hubs_losing_units(catalog, &earlier, &table, load_units)?;
 
         // Usually nothing waits for an operator's confirmation, so withdraw at once.
         let unconfirmed = UnconfirmedWithdrawal::load(&self.publisher, &uuid)?;
@@ -116,7 +116,7 @@ impl Withdrawals {
             // The wait was for an earlier version, and this one settles it. Compare with the versions before that
             // too: whatever is still withheld is withdrawn now.
             let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
-            excluded.extend(narrowing::find_excluded_hubs(catalog, &before, &table, load_units)?);
+            excluded.extend(narrowing::find_hubs_losing_units(catalog, &before, &table, load_units)?);
         } else if confirmation == Confirmation::Absent
             && self.log.check_may_log_release().is_ok()
             && !excluded.is_empty()
@@ -144,7 +144,7 @@ impl Withdrawals {
         let uuid = new.object.uuid;
         let version = new.object.version;
         let views = self.find_overshared_views(new, earlier, excluded)?;
-        self.queue_derived_from_views(uuid, &views)?;
+        self.queue_derived_objects_for_withdrawal(uuid, &views)?;
 
         let reason = format!("version {version} has a stricter marking");
         let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
@@ -161,7 +161,7 @@ impl Withdrawals {
     ) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
         let views = self.find_overshared_views(new, earlier, excluded)?;
-        self.queue_derived_from_views(uuid, &views)?;
+        self.queue_derived_objects_for_withdrawal(uuid, &views)?;
         tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
         Ok(())
     }
@@ -185,7 +185,11 @@ impl Withdrawals {
     }
 
     /// Queues the objects derived from these views for withdrawal, since they may also have been shared too widely.
-    fn queue_derived_from_views(&self, uuid: ObjectUuid, views: &[ReleasedView]) -> Result<(), ServiceError> {
+    fn queue_derived_objects_for_withdrawal(
+        &self,
+        uuid: ObjectUuid,
+        views: &[ReleasedView],
+    ) -> Result<(), ServiceError> {
         let mut update = WithdrawalBatch::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {
             let source = LineageSource { uuid, version: view.version, origin: self.log.me };

@@ -19,7 +19,7 @@ pub(super) type WithdrawnLeaf = (LogId, LeafIndex, Class);
 /// Finds out what this hub's private log entries (`leaves`) withdraw. Such an entry shows only an opaque tag, its
 /// binding, by which the result is keyed. The target is named in its opening, a secret record stored beside it. If
 /// a restore has lost that, the target is searched for in this hub's current and earlier logs (`generations`).
-pub(super) fn resolve_targets<'l>(
+pub(super) fn resolve_private_withdrawal_targets<'l>(
     store: &Store,
     log: &LogId,
     leaves: impl Iterator<Item = (LeafIndex, &'l Leaf)>,

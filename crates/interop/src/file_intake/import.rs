@@ -202,7 +202,7 @@ impl Formats {
 
         self.refuse_prefixed_json(&text)?;
         if options.feed.is_some() {
-            self.refuse_document_as_feed(&text)?;
+            self.reject_non_list_feed_content(&text)?;
         }
         self.read_text_as_detected_format(text, options)
     }
@@ -226,13 +226,13 @@ impl Formats {
         if list::is_n6_stix1_or_openioc(&text) {
             list_to_document(list::import_list_file(&text, options)?).map(DetectedFile::Imported)
         } else if is_blank_or_json_or_xml(&text) {
-            Ok(DetectedFile::Unwrapped(&MispFormat, self.check_as_misp(text)?))
+            Ok(DetectedFile::Unwrapped(&MispFormat, self.validate_unrecognised_input_as_misp(text)?))
         } else {
             self.read_as_list_or_rules(text, options)
         }
     }
 
-    fn refuse_document_as_feed(&self, text: &[u8]) -> Result<(), IntakeError> {
+    fn reject_non_list_feed_content(&self, text: &[u8]) -> Result<(), IntakeError> {
         // A document of any format can carry the fields of a record too.
         if self.recognise(text).is_some() || (is_blank_or_json_or_xml(text) && !list::is_n6_stix1_or_openioc(text)) {
             let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
@@ -298,7 +298,7 @@ impl Formats {
     }
 
     /// Tries unrecognised JSON or XML as MISP, and reports MISP's error unless the input is clearly another format.
-    fn check_as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+    fn validate_unrecognised_input_as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
         match misp::intake::check(&text) {
             Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {
                 let names =
@@ -344,7 +344,7 @@ fn refuse_list_options(format: &dyn Format, list: &ListOptions) -> Result<(), In
 fn refuse_ambiguous_rule_encoding(format: &dyn Format, text: &[u8]) -> Result<(), IntakeError> {
     if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
         && let Some(legacy) = LegacyText::from_bytes(text)
-        && let Some(sign) = list::find_sign_in_other_code_page(&legacy, CodePage::windows_1252())
+        && let Some(sign) = list::describe_restriction_hidden_by_encoding(&legacy, CodePage::windows_1252())
     {
         return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
     }

@@ -130,17 +130,17 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
         indicator.observables.iter().filter_map(|observable| to_list_value(observable, type_name)).collect();
 
     if type_name == "domain|ip" {
-        assign_rules_to_halves(&mut values);
+        assign_suricata_rules_per_component(&mut values);
     } else if let Some(pattern) = plain_value(type_name, &indicator.value)
         && can_build_rules(type_name, &pattern)
     {
-        assign_rules_to_first(&mut values, type_name, pattern);
+        attach_rules_to_first_value(&mut values, type_name, pattern);
     }
     values
 }
 
 /// Gives each half of a composite value its own Suricata rules, so that either can leave the list separately.
-fn assign_rules_to_halves(values: &mut [BlockListValue]) {
+fn assign_suricata_rules_per_component(values: &mut [BlockListValue]) {
     for value in values {
         let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
         if can_build_rules(half_type, &value.text) {
@@ -150,7 +150,7 @@ fn assign_rules_to_halves(values: &mut [BlockListValue]) {
 }
 
 /// Attaches an indicator's one set of Suricata rules to its first value.
-fn assign_rules_to_first(values: &mut Vec<BlockListValue>, type_name: &str, pattern: String) {
+fn attach_rules_to_first_value(values: &mut Vec<BlockListValue>, type_name: &str, pattern: String) {
     let rule_type = find_name_index(&RULE_VALUE_TYPES, type_name);
     if let Some(first) = values.first_mut() {
         first.form.rule_type = rule_type;

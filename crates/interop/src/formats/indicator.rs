@@ -73,7 +73,7 @@ pub fn located_indicators<'v>(
 
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
         // A unit without an indicator may still supply times to later ones.
-        let parent = enclosing.record_or_find_parent(number, &unit);
+        let parent = enclosing.register_container_or_find_parent(number, &unit);
         let indicator = read_unit_indicator(schema, view, &unit)?;
 
         Some(match parent {
@@ -91,7 +91,7 @@ struct EnclosingUnits<'v> {
 
 impl EnclosingUnits<'_> {
     /// Records a unit that is an object or event. For a unit inside one, returns the index and times of that one.
-    fn record_or_find_parent(&mut self, number: usize, unit: &Unit) -> Option<(usize, IndicatorTimes)> {
+    fn register_container_or_find_parent(&mut self, number: usize, unit: &Unit) -> Option<(usize, IndicatorTimes)> {
         let is_enclosing = match self.media_type {
             MISP_MEDIA_TYPE => unit.kind == UnitKind::Object,
             INTELMQ_MEDIA_TYPE => unit.uuid.is_some(),
@@ -175,14 +175,16 @@ pub(crate) fn extract_observables(type_name: &str, value_type: ValueType, value:
         if RULE_TYPES.contains(&type_name) { Vec::new() } else { parse_typed_value(value_type, value) };
     observables.retain(|observable| match observable {
         Observable::Text(_) => false,
-        Observable::Domain(_) | Observable::Service(Host::Domain(_), _) => can_name_host(type_name, value_type.kind),
+        Observable::Domain(_) | Observable::Service(Host::Domain(_), _) => {
+            type_can_hold_domain(type_name, value_type.kind)
+        }
         _ => true,
     });
     observables
 }
 
 /// Whether a value of this type can be a domain. The attachment `invoice.zip` and the app `com.example.app` only look like one.
-fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
+fn type_can_hold_domain(type_name: &str, kind: ValueKind) -> bool {
     use ValueKind::{HostName, IpAddress, Link, Mailbox, TargetMailbox, Text};
     matches!(kind, HostName | IpAddress | Link | Mailbox | TargetMailbox | Text)
         || matches!(type_name, "domain" | "domain|ip" | "url" | "uri" | "pattern-in-traffic" | "target-external")

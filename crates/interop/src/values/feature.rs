@@ -9,7 +9,7 @@ use cresset_protocol::object::units::Units;
 
 use crate::values::background::is_background;
 use crate::values::fields::{find_field_by_key, text, texts};
-use crate::values::incidental::{describes_publicly_available_file, is_incidental};
+use crate::values::incidental::{describes_publicly_available_file, is_value_unrelated_to_attacker};
 use crate::values::json::keys;
 use crate::values::observable::{Observable, mentioned_in, of_typed_value, values_in};
 use crate::values::topic::{Topic, TopicKind, topics};
@@ -198,7 +198,7 @@ fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeatu
     let mut features = Vec::new();
     for value in values {
         let is_domain = matches!(value, Observable::Domain(_));
-        let effect = if (is_domain && has_foreign_host) || is_incidental(schema, unit, &value) {
+        let effect = if (is_domain && has_foreign_host) || is_value_unrelated_to_attacker(schema, unit, &value) {
             OccurrenceEffect::Counts
         } else if is_domain && has_url {
             // The host of a URL needs further evidence to link two objects.

@@ -5,7 +5,7 @@ use cresset_protocol::object::schema::Schema;
 
 use crate::values::fields::{find_field_by_key, text};
 use crate::values::observable::{DomainName, Mailbox, Observable};
-use crate::values::public_tools::{is_public_program, is_tool_with_shared_hashes};
+use crate::values::public_tools::{is_tool_with_shared_hashes, is_well_known_program_file};
 
 /// MISP's types of the hashes that identify a compiler, a packer or a network library.
 #[rustfmt::skip] // A table.
@@ -27,7 +27,7 @@ const HARMLESS_WORDS: [&str; 4] = ["benign", "clean", "legit", "legitimate"];
 const TOOL_COMMENT_BYTES_MAX: usize = 32;
 
 /// Whether a value that a unit states says nothing about who attacked.
-pub(crate) fn is_incidental(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
+pub(crate) fn is_value_unrelated_to_attacker(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
     let type_name = unit.type_name.as_str();
     match value {
         Observable::Address(_) => find_field_by_key(unit, "comment")
@@ -39,7 +39,7 @@ pub(crate) fn is_incidental(schema: &dyn Schema, unit: &Unit, value: &Observable
                 || is_program_name(name)
                 || (is_name_server(name) && !schema.is_for_detection(unit))
         }
-        Observable::FileName(path) => is_public_program(path),
+        Observable::FileName(path) => is_well_known_program_file(path),
         Observable::Mailbox(mailbox) => is_provider_mailbox(mailbox, type_name),
         _ => false,
     }

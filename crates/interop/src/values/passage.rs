@@ -70,7 +70,7 @@ fn add_field_passages<'u>(
         if let Some(source) = text(field) {
             found.extend(rule::extract_passages(&unit.type_name, &source));
         }
-    } else if let Some(place) = classify_field(unit, siblings, field, key, roles)
+    } else if let Some(place) = choose_passage_kind_for_field(unit, siblings, field, key, roles)
         && let Some(text) = text(field)
     {
         // STIX stores an attack technique's id, such as T1566, apart from its name. Index them together.
@@ -104,7 +104,7 @@ pub fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
 
 /// Decides which kind of passage a field is, by its roles or else by its last `key`. `None` if full-text search
 /// skips it.
-fn classify_field(
+fn choose_passage_kind_for_field(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
     field: &Attribute,
@@ -119,16 +119,16 @@ fn classify_field(
         return Some(PassageKind::Tag);
     }
     if has_role(FieldRoles::VALUE) {
-        return classify_value(unit, siblings, field, roles);
+        return choose_passage_kind_for_value(unit, siblings, field, roles);
     }
-    classify_by_key(unit, siblings, field, key, roles)
+    choose_passage_kind_by_key(unit, siblings, field, key, roles)
 }
 
 /// Decides as what full-text search indexes a field that is not a title, tag or value: for example as a description,
 /// a name, or a topic such as a malware family. Returns `None` if it is not indexed. `key` is the last key of the
 /// field's path, `roles` is what its format says about it, and `siblings` caches lookups of the other fields in
 /// `unit`.
-fn classify_by_key(
+fn choose_passage_kind_by_key(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
     field: &Attribute,
@@ -180,7 +180,7 @@ fn is_searchable_name(roles: FieldRoles) -> bool {
 }
 
 /// Only names and free text are passages. Addresses, hashes and the like are covered by value search.
-fn classify_value(
+fn choose_passage_kind_for_value(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
     field: &Attribute,

@@ -41,7 +41,7 @@ pub fn is_public_tool(topic: &Topic) -> bool {
 }
 
 /// Whether a file name in lower case is that of such a program. With a directory, it may be a disguised copy, which tells more.
-pub(crate) fn is_public_program(file_name: &str) -> bool {
+pub(crate) fn is_well_known_program_file(file_name: &str) -> bool {
     is_known_program(file_name.strip_suffix(".exe").unwrap_or(file_name))
 }
 

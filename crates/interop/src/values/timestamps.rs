@@ -83,7 +83,7 @@ pub(crate) fn is_portable_iso_8601(text: &str) -> bool {
 }
 
 /// Whether a text is a date and a time without an offset.
-pub(crate) fn is_local_time(text: &str) -> bool {
+pub(crate) fn is_datetime_without_offset(text: &str) -> bool {
     is_portable_iso_8601(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
 }
 

@@ -15,7 +15,7 @@ const HINT: &str = "write each input as UUID or UUID@VERSION, one per line";
 pub fn parse_derived_from(values: &[String]) -> Result<Option<DerivationInputs>, CommandError> {
     let read = |value: &String| match (value.parse::<DerivationInputs>(), Path::new(value)) {
         (Ok(inputs), _) => Ok(inputs),
-        (Err(_), path) if value == "-" || path.exists() => read_list(path),
+        (Err(_), path) if value == "-" || path.exists() => read_derivation_inputs_file(path),
         (Err(_), path) => Err(CommandError::input_error(
             path,
             "it is neither a UUID nor a file",
@@ -32,7 +32,7 @@ pub fn read_sidecar(file: &Path) -> Result<Option<DerivationInputs>, CommandErro
     if list.symlink_metadata().is_err() {
         return Ok(None);
     }
-    read_list(&list).map(Some)
+    read_derivation_inputs_file(&list).map(Some)
 }
 
 /// Removes sidecar files from the files to publish. They name objects that a recipient may not be allowed to know about.
@@ -56,7 +56,7 @@ pub fn sidecar_path(file: &Path) -> PathBuf {
     name.into()
 }
 
-fn read_list(path: &Path) -> Result<DerivationInputs, CommandError> {
+fn read_derivation_inputs_file(path: &Path) -> Result<DerivationInputs, CommandError> {
     let text = files::read_and_decode_text(path, INPUT_LIST_BYTES_MAX)?;
     text.parse::<DerivationInputs>().map_err(|error| CommandError::input_error(path, error.to_string(), HINT))
 }

@@ -150,7 +150,7 @@ impl OperatorActionLog {
         // Apply the request, then record who made it and why.
         let (description, reason) = match request {
             EmergencyStopRequest::Block { hub, reason } => {
-                self.block_hub(&hub, OperatorDecision { uid, at, reason })?
+                self.block_peer_hub(&hub, OperatorDecision { uid, at, reason })?
             }
             EmergencyStopRequest::Unblock { hub, reason } => self.unblock_hub(&hub, reason)?,
             EmergencyStopRequest::Stop { reason } => self.stop_releases(OperatorDecision { uid, at, reason })?,
@@ -162,12 +162,12 @@ impl OperatorActionLog {
         });
 
         // The list was made while the restriction still applied, so bring the state of each entry up to date.
-        self.missed.refresh_states(&mut missed);
+        self.missed.refresh_report_sending_states(&mut missed);
         Ok(self.describe_restrictions(missed))
     }
 
     /// Blocks the named hub. Returns the action's description and the validated reason.
-    fn block_hub(&self, name: &str, mut decision: OperatorDecision) -> Result<(String, String), ServiceError> {
+    fn block_peer_hub(&self, name: &str, mut decision: OperatorDecision) -> Result<(String, String), ServiceError> {
         let hub = self.find_other_hub(name)?;
         decision.reason = validate_operator_reason(decision.reason)?;
 

@@ -38,7 +38,7 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
 const ONLY_READS: &str = "x-only-reads";
 
 pub(crate) fn merge_and_complete_documents(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
-    complete_document(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
+    add_shared_openapi_definitions(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
 }
 
 /// The path of a route in OpenAPI's syntax, which lacks axum's wildcards.
@@ -64,13 +64,13 @@ pub fn is_read_only_operation(operation: &Operation) -> bool {
 }
 
 /// Adds what all routes have in common: operation ids, error responses and the ways to authenticate.
-fn complete_document(mut document: OpenApi) -> OpenApi {
+fn add_shared_openapi_definitions(mut document: OpenApi) -> OpenApi {
     let mut components = document.components.take().unwrap_or_default();
     components.schemas.insert(ErrorBody::name().into_owned(), ErrorBody::schema());
 
     for (path, mut item) in std::mem::take(&mut document.paths.paths) {
         let path = to_openapi_path(&path);
-        complete_operations(&mut item, &path, &components);
+        add_operation_ids_and_errors(&mut item, &path, &components);
         document.paths.paths.insert(path, item);
     }
 
@@ -82,7 +82,7 @@ fn complete_document(mut document: OpenApi) -> OpenApi {
 }
 
 /// Gives each operation of a path its id and the common error responses.
-fn complete_operations(item: &mut PathItem, path: &str, components: &Components) {
+fn add_operation_ids_and_errors(item: &mut PathItem, path: &str, components: &Components) {
     mark_read_only_post(item);
 
     let methods = [
@@ -116,7 +116,7 @@ fn add_common_errors(operation: &mut Operation) {
     let responses = &mut operation.responses.responses;
     if !responses.contains_key("default") {
         for (status, text) in COMMON_ERRORS {
-            responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
+            responses.entry(status.to_owned()).or_insert_with(|| describe_error_response(text).into());
         }
     }
 }
@@ -157,7 +157,7 @@ fn derive_operation_id(method: &str, path: &str) -> String {
     std::iter::once(method).chain(text).collect::<Vec<_>>().join("_")
 }
 
-fn error_response(text: &str) -> Response {
+fn describe_error_response(text: &str) -> Response {
     let content = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
     ResponseBuilder::new().description(text).content("application/json", content).build()
 }

@@ -14,9 +14,10 @@ use tower_http::decompression::RequestDecompressionLayer;
 use utoipa::openapi::OpenApi;
 
 use crate::auth::{
-    AnonymousLimits, Authenticator, RouteScopes, authenticate_serve_and_log, limit_anonymous, with_connection_close,
+    AnonymousLimits, Authenticator, RouteScopes, add_connection_close_header, authenticate_serve_and_log,
+    limit_anonymous_requests,
 };
-use crate::body::drain_body;
+use crate::body::drain_unread_request_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
 use crate::limits::enforce_handler_timeout;
@@ -77,7 +78,7 @@ pub fn build_api_router(
     let routes = Router::from(routes::public_routes())
         .with_state(access.clone())
         .merge(anonymous)
-        .layer(map_response(with_connection_close))
+        .layer(map_response(add_connection_close_header))
         .merge(authenticated);
 
     // Finally add what all routes share, such as compression and the timeout.
@@ -98,7 +99,7 @@ fn merge_and_limit_anonymous_routes(routes: Vec<Router>, errors: &ErrorFormats) 
     routes
         .into_iter()
         .fold(Router::new(), Router::merge)
-        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
+        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous_requests))
         .layer(from_fn_with_state(errors.clone(), render_errors))
 }
 
@@ -111,7 +112,7 @@ fn add_transport_layers(routes: Router, errors: ErrorFormats) -> Router {
         .layer(RequestDecompressionLayer::new())
         .layer(from_fn_with_state((RESPONSE_TIMEOUT, errors), enforce_handler_timeout))
         .layer(CatchPanicLayer::new())
-        .layer(from_fn(drain_body))
+        .layer(from_fn(drain_unread_request_body))
 }
 
 /// Resumable downloads must not be compressed, because range offsets refer to the file's bytes.

@@ -195,7 +195,7 @@ impl SubmissionQueue {
 
     /// The unfiltered document of a submission, for an operator.
     pub fn read_document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
-        self.get_required(number)?;
+        self.get_pending_or_not_found(number)?;
         self.stored.read_document(number)?.ok_or_else(|| ServiceError::not_found("the submission's document"))
     }
 
@@ -243,7 +243,7 @@ impl SubmissionQueue {
     }
 
     /// Like `publish`, but follows a plan file exactly and uses that plan's approvals.
-    pub async fn publish_planned(
+    pub async fn publish_with_plan_file(
         &self,
         operator: Option<u32>,
         number: QueueNumber,
@@ -267,7 +267,7 @@ impl SubmissionQueue {
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // One decision at a time, so that two operators cannot publish the same document.
         let _deciding = self.deciding.lock().await;
-        let submission = self.get_required(number)?;
+        let submission = self.get_pending_or_not_found(number)?;
         let document = cresset_tasks::block_in_place(|| self.read_document(number))?;
 
         // Make the author's organisation the object's owner, unless this is only a preview. Fails if somebody else
@@ -277,7 +277,7 @@ impl SubmissionQueue {
         }
 
         // Publish the document in the format in which it was submitted, whatever `query` says.
-        let is_stix = self.publisher.stores_unreleased(&submission.media_type);
+        let is_stix = self.publisher.stores_format_without_recipients(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
         let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
 
@@ -309,11 +309,11 @@ impl SubmissionQueue {
         let busy =
             |_| ServiceError::retryable_error("a contribution is being published").with_hint("try again in a moment");
         let _deciding = self.deciding.try_lock().map_err(busy)?;
-        self.get_required(number)?;
+        self.get_pending_or_not_found(number)?;
         self.remove(number)
     }
 
-    fn get_required(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
+    fn get_pending_or_not_found(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
         self.get(number)?
             .ok_or_else(|| ServiceError::not_found_with_message(format!("no pending contribution {}", number.0)))
     }

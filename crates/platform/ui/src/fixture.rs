@@ -13,7 +13,7 @@ use cresset_hub::log::two_person::SignInMethod;
 use tower::ServiceExt;
 use url::form_urlencoded::Serializer;
 
-use crate::frame::{ConsoleSite, Layout, SecretPurpose, build_guarded_router};
+use crate::frame::{ConsoleSite, Layout, SecretPurpose, build_session_protected_router};
 
 /// A browser with or without a session.
 pub struct Browser {
@@ -49,7 +49,7 @@ impl Browser {
     pub fn for_feature(hub: &TestGateway, feature: Arc<dyn HubFeature>, rights: &[TestPermission]) -> Self {
         let site = Arc::new(ConsoleSite::new(&hub.context, None, Layout::new(&[], std::slice::from_ref(&feature))));
         let person = account(hub, AccountKind::Person, rights);
-        Self::signed_in(build_guarded_router(&site, feature.pages(), Router::new()), &hub.context, &person)
+        Self::signed_in(build_session_protected_router(&site, feature.pages(), Router::new()), &hub.context, &person)
     }
 
     /// Opens a page.

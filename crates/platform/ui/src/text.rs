@@ -12,42 +12,42 @@ const ICONS: &str = include_str!("../assets/icons.txt");
 /// An unsigned integer or a reference to one, because templates may pass either.
 pub trait TemplateInteger {
     /// Its value.
-    fn whole(&self) -> u64;
+    fn to_u64(&self) -> u64;
 }
 
 impl TemplateInteger for u64 {
-    fn whole(&self) -> u64 {
+    fn to_u64(&self) -> u64 {
         *self
     }
 }
 
 impl TemplateInteger for u32 {
-    fn whole(&self) -> u64 {
+    fn to_u64(&self) -> u64 {
         u64::from(*self)
     }
 }
 
 impl TemplateInteger for usize {
-    fn whole(&self) -> u64 {
+    fn to_u64(&self) -> u64 {
         *self as u64
     }
 }
 
 impl TemplateInteger for UnixSeconds {
-    fn whole(&self) -> u64 {
+    fn to_u64(&self) -> u64 {
         self.0
     }
 }
 
 impl<T: TemplateInteger> TemplateInteger for &T {
-    fn whole(&self) -> u64 {
-        T::whole(self)
+    fn to_u64(&self) -> u64 {
+        T::to_u64(self)
     }
 }
 
 /// Formats a number with thousands separators: `12,345`.
 pub fn format_number(value: impl TemplateInteger) -> String {
-    let digits = value.whole().to_string();
+    let digits = value.to_u64().to_string();
     let mut grouped = String::new();
     for (index, digit) in digits.chars().enumerate() {
         if index > 0 && (digits.len() - index).is_multiple_of(3) {
@@ -60,12 +60,12 @@ pub fn format_number(value: impl TemplateInteger) -> String {
 
 /// Formats a count with its noun: `1 hub`, `3 hubs`.
 pub fn format_count_with_noun(value: impl TemplateInteger, noun: &str) -> String {
-    format!("{} {noun}{}", format_number(value.whole()), if value.whole() == 1 { "" } else { "s" })
+    format!("{} {noun}{}", format_number(value.to_u64()), if value.to_u64() == 1 { "" } else { "s" })
 }
 
 /// Formats a relative change, such as `+12%`; a dash if `before` is zero.
 pub fn format_percent_change(now: impl TemplateInteger, before: impl TemplateInteger) -> String {
-    match (now.whole(), before.whole()) {
+    match (now.to_u64(), before.to_u64()) {
         (_, 0) => "–".to_owned(),
         (now, before) if now == before => "0%".to_owned(),
         (now, before) => {
@@ -77,7 +77,7 @@ pub fn format_percent_change(now: impl TemplateInteger, before: impl TemplateInt
 
 /// POSIX seconds in a `strftime` format, in UTC.
 pub fn format_timestamp(seconds: impl TemplateInteger, format: &str) -> String {
-    let time = i64::try_from(seconds.whole()).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    let time = i64::try_from(seconds.to_u64()).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| "never".to_owned(), |time| time.strftime(format).to_string())
 }
 
@@ -150,19 +150,19 @@ pub fn format_utc_date_time(seconds: impl TemplateInteger) -> String {
 
 /// Formats POSIX seconds according to RFC 3339.
 pub fn format_rfc3339(seconds: impl TemplateInteger) -> String {
-    cresset_hub::text::format_utc_time(seconds.whole())
+    cresset_hub::text::format_utc_time(seconds.to_u64())
 }
 
 /// Formats a duration, such as `2 h 5 min`.
 pub fn format_duration(seconds: impl TemplateInteger) -> String {
-    let text = format_time_span(seconds.whole());
+    let text = format_time_span(seconds.to_u64());
     text.trim_end_matches(" 0 min").trim_end_matches(" 0 h").to_owned()
 }
 
 /// Formats a time relative to `now`: `5 min ago`, `in 3 h`.
 pub fn format_relative_time(seconds: impl TemplateInteger, now: impl TemplateInteger) -> String {
-    let then = seconds.whole();
-    let now = now.whole();
+    let then = seconds.to_u64();
+    let now = now.to_u64();
     let distance = match then.abs_diff(now) {
         0..60 => return if then > now { "in under a minute" } else { "just now" }.to_owned(),
         seconds @ 60..5_400 => format!("{} min", seconds / 60),

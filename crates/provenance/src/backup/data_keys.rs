@@ -20,8 +20,8 @@ const COPIES: &str = "data-keys";
 pub(super) const REFERENCE: &str = "shared-copy";
 
 /// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
-pub(super) fn update_shared_copy(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
-    let name = choose_shared_copy_name(directory, backup, keys)?;
+pub(super) fn update_shared_key_backup(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
+    let name = choose_key_backup_name(directory, backup, keys)?;
     let copy = directory.join(COPIES).join(&name);
     create_private_folder(&copy)?;
 
@@ -42,8 +42,8 @@ pub(super) fn update_shared_copy(directory: &Path, backup: &str, keys: &Path) ->
 }
 
 /// Returns the name of the newest copy that `keys` can overwrite without losing a key, or else an unused name.
-fn choose_shared_copy_name(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
-    let existing = list_copies(directory)?;
+fn choose_key_backup_name(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
+    let existing = list_shared_key_backups(directory)?;
     for (name, copy) in existing.iter().rev() {
         if do_segments_supersede(keys, copy, read_if_intact)? {
             return Ok(name.clone());
@@ -63,8 +63,8 @@ fn read_if_intact(path: &Path) -> Result<Option<Vec<u8>>> {
 
 /// Lists copies of the data keys that the named backup does not use. Keys erased later are not removed from them.
 pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
-    let reference = read_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
-    let mut copies = list_copies(directory)?;
+    let reference = read_key_backup_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
+    let mut copies = list_shared_key_backups(directory)?;
     copies.remove(reference.lines().next().unwrap_or_default());
     Ok(copies.into_values().collect())
 }
@@ -72,14 +72,14 @@ pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> 
 /// Copies the shared data key files (segments) into a backup being restored. Returns those that are missing or damaged.
 ///
 /// A damaged segment is used all the same: each key in it is authenticated by itself, and there is no second copy.
-pub(super) fn stage_segments(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
-    let Some(reference) = read_reference(staged)? else { return Ok(Vec::new()) };
+pub(super) fn stage_key_segments_for_restore(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
+    let Some(reference) = read_key_backup_reference(staged)? else { return Ok(Vec::new()) };
     fs::remove_file(staged.join(REFERENCE)).map_err(StoreError::from_io(staged))?;
 
     // The first line names the shared copy, and each further line is the number of a segment.
     let mut lines = reference.lines();
     // Look the name up instead of joining it, to prevent path traversal.
-    let Some(copy) = list_copies(directory)?.remove(lines.next().unwrap_or_default()) else {
+    let Some(copy) = list_shared_key_backups(directory)?.remove(lines.next().unwrap_or_default()) else {
         return Ok(vec![directory.join(COPIES)]);
     };
 
@@ -89,11 +89,11 @@ pub(super) fn stage_segments(directory: &Path, staged: &Path) -> Result<Vec<Path
         segment_paths.insert(number, segments::path(&copy, number));
     }
 
-    copy_segments(segment_paths, staged)
+    copy_segments_and_list_faulty(segment_paths, staged)
 }
 
 /// Copies the numbered segments into `staged`, and returns the paths of those that are missing or damaged.
-fn copy_segments(segment_paths: BTreeMap<u64, PathBuf>, staged: &Path) -> Result<Vec<PathBuf>> {
+fn copy_segments_and_list_faulty(segment_paths: BTreeMap<u64, PathBuf>, staged: &Path) -> Result<Vec<PathBuf>> {
     let mut faulty = Vec::new();
     for (number, path) in segment_paths {
         let file = read_checksummed(&path)?;
@@ -167,11 +167,11 @@ fn do_segments_supersede(
     Ok(compared || !damaged)
 }
 
-fn list_copies(directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
+fn list_shared_key_backups(directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
     let folders = list_entries(&directory.join(COPIES))?.into_iter().filter(|entry| entry.path().is_dir());
     Ok(folders.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path()))).collect())
 }
 
-fn read_reference(folder: &Path) -> Result<Option<String>> {
+fn read_key_backup_reference(folder: &Path) -> Result<Option<String>> {
     Ok(read_if_present(&folder.join(REFERENCE))?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }

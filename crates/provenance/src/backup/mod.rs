@@ -134,7 +134,7 @@ impl Store {
         snapshot.write_data_keys(&folder.join("erase"))?;
         write_shared_files(&snapshot, &folder)?;
 
-        rows::export_rows_to_files(&snapshot, |name, content| writer.add_rows(name, content))?;
+        rows::export_rows_to_files(&snapshot, |name, content| writer.add_row_file_to_pool(name, content))?;
         snapshot.end_and_check_lease()?;
         SHARED_FOLDERS.iter().try_for_each(|name| writer.add_folder(&folder.join(name), name))
     }
@@ -198,7 +198,7 @@ impl BackupWriter<'_> {
     }
 
     /// Adds a file of rows to the pool, unless it is already there.
-    fn add_rows(&mut self, name: String, content: &[u8]) -> Result<()> {
+    fn add_row_file_to_pool(&mut self, name: String, content: &[u8]) -> Result<()> {
         let hash = cresset_protocol::hash::sha256(&[content]);
         let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
@@ -216,7 +216,7 @@ impl BackupWriter<'_> {
         if !keys.join(KEK).is_file() {
             return Ok(());
         }
-        let (reference, written) = data_keys::update_shared_copy(self.directory, backup, keys)?;
+        let (reference, written) = data_keys::update_shared_key_backup(self.directory, backup, keys)?;
         self.new_bytes += written;
         write_synced(&keys.join(data_keys::REFERENCE), reference.as_bytes())?;
         for name in [KEK, data_keys::REFERENCE] {

@@ -165,7 +165,7 @@ impl StagedRestore {
         if staged.manifest.layout == LAYOUT_OF_ROWS {
             rows::import_and_delete_staged_files(&staged.staging, &staged.manifest.files)?;
         }
-        staged.faulty_key_files = data_keys::stage_segments(directory, &staged.staging.join("erase"))?;
+        staged.faulty_key_files = data_keys::stage_key_segments_for_restore(directory, &staged.staging.join("erase"))?;
         Ok(staged)
     }
 
@@ -174,7 +174,7 @@ impl StagedRestore {
         let damaged = || RestoreError::Damaged { file: file.name.clone() };
         let target = self.staging.join(&file.name);
         let folder = target.parent().ok_or_else(damaged)?;
-        if !is_allowed_path(&file.name) || !source.is_file() {
+        if !is_valid_backup_file_path(&file.name) || !source.is_file() {
             return Err(damaged());
         }
 
@@ -307,7 +307,7 @@ fn rename_as_replaced(folder: &Path) -> Result<PathBuf, StoreError> {
     Ok(unused_path)
 }
 
-fn is_allowed_path(name: &str) -> bool {
+fn is_valid_backup_file_path(name: &str) -> bool {
     let is_file = |file: &str| !file.is_empty() && !file.contains('/') && file != "." && file != "..";
     name.split_once('/').is_some_and(|(folder, file)| FOLDERS.contains(&folder) && is_file(file))
 }

@@ -51,7 +51,7 @@ impl Catalog {
             if newest.as_ref().is_some_and(|newest| record.object.version < newest.object.version) {
                 break;
             }
-            let record = self.apply_fork_status(record)?;
+            let record = self.mark_held_if_after_fork(record)?;
             if can_be_current(&record)
                 && newest.as_ref().is_none_or(|newest| version_sort_key(newest) < version_sort_key(&record))
             {
@@ -98,11 +98,11 @@ impl Catalog {
     }
 
     fn decode_records_with_fork_status<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
-        self.apply_fork_statuses(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
+        self.mark_post_fork_records_held(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
     }
 
-    /// [`Catalog::apply_fork_status`] for many records.
-    pub(super) fn apply_fork_statuses(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
+    /// [`Catalog::mark_held_if_after_fork`] for many records.
+    pub(super) fn mark_post_fork_records_held(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
         let is_admitted = |record: &ObjectRecord| record.standing == ObjectStatus::Admitted;
         let logs = records.iter().filter(|record| is_admitted(record)).map(|record| record.object.log);
         let frozen = self.logs.find_fork_points(logs.collect())?;
@@ -129,7 +129,7 @@ impl Catalog {
     /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
     pub fn object_records(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.apply_fork_status(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.mark_held_if_after_fork(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Returns `limit` records of any status starting at `from`, plus the remaining records of the last object.
@@ -152,7 +152,7 @@ impl Catalog {
     }
 
     /// Reports a received object as held for review if it was published after its log forked. The stored record is unchanged.
-    pub(crate) fn apply_fork_status(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    pub(crate) fn mark_held_if_after_fork(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if record.standing == ObjectStatus::Admitted
             && self.logs.is_behind_fork(&record.object.log, record.object.index)?
         {

@@ -226,7 +226,7 @@ impl StoredEntry {
 
     /// Writes the entry and one index row per term. Index rows shared with other objects (runs) are unchanged.
     pub(crate) fn put_with_index_rows(&self, batch: &mut Batch<'_>, key: &Key) {
-        self.put_rows(batch, key, &self.terms);
+        self.put_terms_and_details_rows(batch, key, &self.terms);
         decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting_key(term, key.as_ref()), []));
     }
 
@@ -244,7 +244,7 @@ impl StoredEntry {
         Ok(Some(Self { terms: encode_terms(&terms), details, common: None, revision: self.revision, unit_terms: None }))
     }
 
-    fn put_rows(&self, batch: &mut Batch<'_>, key: &Key, terms: &[u8]) {
+    fn put_terms_and_details_rows(&self, batch: &mut Batch<'_>, key: &Key, terms: &[u8]) {
         batch.put(Cf::Summary, row_key(TERMS_ROW, key), terms);
         if !self.details.is_empty() {
             put_details(batch, key, &self.details);
@@ -295,7 +295,7 @@ fn put_new_entry<'k>(
     let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
     let marker = if is_outdated { encode_terms(&[UNINDEXED]) } else { Vec::new() };
     let (encoded_terms, _) = split_terms_and_run_id(&entry.terms);
-    entry.put_rows(batch, key, &[marker.as_slice(), encoded_terms.as_flattened(), run_id].concat());
+    entry.put_terms_and_details_rows(batch, key, &[marker.as_slice(), encoded_terms.as_flattened(), run_id].concat());
 
     let terms = decode_terms(&marker).chain(decode_terms(&entry.terms));
     single_postings.extend(terms.filter(|term| !is_in_run(*term)).map(|term| (term, key)));

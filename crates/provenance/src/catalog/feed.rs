@@ -213,7 +213,7 @@ impl Catalog {
     fn load_changes(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
         let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
-        let records = self.apply_fork_statuses(records.collect::<Result<_>>()?)?;
+        let records = self.mark_post_fork_records_held(records.collect::<Result<_>>()?)?;
 
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
         let pairs = present.zip(records).filter(|(entry, record)| !entry.is_superseded_by(record));

@@ -6,7 +6,7 @@ use super::term_table;
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
 use crate::progress::ProgressLogger;
-use crate::record::{ObjectRecord, time_key};
+use crate::record::{ObjectRecord, object_time_index_key};
 use crate::schema::{Cf, Key};
 
 /// Key in `meta` that tracks a rebuild of the change feed. Its value is the last time index key that was processed.
@@ -50,7 +50,7 @@ pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
 
 /// Writes one version's row in the time index, and its catalog entry.
 fn index_record(db: &Db, batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
-    batch.put(Cf::ObjectByTime, time_key(key, record), []);
+    batch.put(Cf::ObjectByTime, object_time_index_key(key, record), []);
 
     // An erased version has no data key, and no entry.
     if record.data_key.is_some() {

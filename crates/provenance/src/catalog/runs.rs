@@ -36,7 +36,7 @@ impl PostingRuns {
         let mut uuids = BTreeMap::<u64, Vec<u8>>::new();
         for (key, terms) in objects {
             hash.update(key.as_ref());
-            terms.for_each(|term| uuids.entry(term).or_default().extend(uuid_of(key)));
+            terms.for_each(|term| uuids.entry(term).or_default().extend(object_key_uuid_bytes(key)));
         }
         uuids.retain(|_, uuids| uuids.len() >= POSTINGS_MIN * 16);
         Self { id: hash.finish().as_ref().first_chunk().copied().unwrap_or_default(), uuids }
@@ -61,7 +61,7 @@ pub(super) fn remove_version_from_runs(
     let keys: Vec<Vec<u8>> = terms.map(|term| run_key(term, id)).collect();
     for (stored, key) in batch.db().get_many(Cf::Index, &keys)?.into_iter().zip(keys) {
         let Some(mut uuids) = batch.rewritten_runs.remove(&key).or(stored) else { continue };
-        if let Some(at) = uuids.chunks(16).position(|uuid| uuid == uuid_of(object)) {
+        if let Some(at) = uuids.chunks(16).position(|uuid| uuid == object_key_uuid_bytes(object)) {
             uuids.drain(16 * at..16 * (at + 1));
         }
         match uuids.is_empty() {
@@ -77,6 +77,6 @@ fn run_key(term: u64, id: &RunId) -> Vec<u8> {
     [posting_key(term, &[]).as_slice(), id].concat()
 }
 
-fn uuid_of(object: &Key) -> &[u8] {
+fn object_key_uuid_bytes(object: &Key) -> &[u8] {
     object.as_ref().get(..16).unwrap_or_default()
 }

@@ -207,7 +207,7 @@ impl TimeScan<'_> {
         let ScanPlan::Sorted(sorted) = &mut self.plan else { return self.walk_time_index(limit).map(Some) };
 
         // The candidates were few enough to be sorted in memory, so take the next ones from that list.
-        let is_candidate = |position: &TimePosition| may_match(self.candidates.as_deref(), position);
+        let is_candidate = |position: &TimePosition| passes_candidate_filter(self.candidates.as_deref(), position);
         let positions = Vec::from_iter(sorted.by_ref().filter(is_candidate).take(limit));
         Ok(if positions.is_empty() { None } else { Some(positions) })
     }
@@ -220,7 +220,7 @@ impl TimeScan<'_> {
         while positions.len() < limit && keys_read < KEYS_AT_ONCE {
             let Some(position) = self.read_position_or_end_walk()? else { break };
             keys_read += 1;
-            if self.try_advance_to(position) && may_match(self.candidates.as_deref(), &position) {
+            if self.try_advance_to(position) && passes_candidate_filter(self.candidates.as_deref(), &position) {
                 positions.push(position);
             }
         }
@@ -259,7 +259,7 @@ impl TimeScan<'_> {
 }
 
 /// Whether the object at `position` is among the sorted `candidates`. Without a list, any object may match.
-fn may_match(candidates: Option<&[ObjectUuid]>, position: &TimePosition) -> bool {
+fn passes_candidate_filter(candidates: Option<&[ObjectUuid]>, position: &TimePosition) -> bool {
     candidates.is_none_or(|uuids| uuids.binary_search(&position.uuid).is_ok())
 }
 

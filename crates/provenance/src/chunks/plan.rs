@@ -67,7 +67,7 @@ impl Plan {
     fn from_shared_units(base: &ChunkedView, shared: Vec<(usize, &StoredUnit)>, overhead: usize) -> Result<Self> {
         // Take over only the compression templates and keys that the shared units need.
         let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
-        let templates = base.manifest.templates.copy_used(|number| used.contains(&number));
+        let templates = base.manifest.templates.copy_used_templates(|number| used.contains(&number));
         let manifest = Manifest { templates, overhead, ..Manifest::default() };
         let mut plan = Self { manifest, base: Some(base.id), locations: BTreeMap::new() };
         plan.inherit_segments(&base.manifest, shared)?;
@@ -106,19 +106,19 @@ impl Plan {
 
         // Every partial read needs the container, so its elements come first, in chunks of their own.
         let mut chunk_ends = Vec::new();
-        split_into_chunks(&container, units, &mut chunk_ends);
+        append_chunk_boundaries(&container, units, &mut chunk_ends);
         let container_units = chunk_ends.last().copied().unwrap_or(0);
-        split_into_chunks(&others, units, &mut chunk_ends);
+        append_chunk_boundaries(&others, units, &mut chunk_ends);
 
         let start = Location { segment: self.manifest.segments.len(), leaf: 0 };
         let new_units = assign_locations(&[container, others].concat(), start, units.len());
         self.manifest.segments.push(Segment::new(chunk_ends, container_units)?);
-        self.record_runs(&new_units);
+        self.record_unit_location_runs(&new_units);
         Ok(new_units)
     }
 
     /// Lists the locations of all units in the manifest, as runs of consecutive ones.
-    fn record_runs(&mut self, new_units: &[Option<NewUnit>]) {
+    fn record_unit_location_runs(&mut self, new_units: &[Option<NewUnit>]) {
         let mut locations = Vec::new();
         for (position, unit) in new_units.iter().enumerate() {
             match unit {
@@ -191,12 +191,12 @@ fn find_unchanged_element<'u>(
 }
 
 /// Appends chunks for `elements` to `ends`.
-fn split_into_chunks(elements: &[&Element], units: &[UnitSummary], ends: &mut Vec<usize>) {
+fn append_chunk_boundaries(elements: &[&Element], units: &[UnitSummary], ends: &mut Vec<usize>) {
     let mut end = ends.last().copied().unwrap_or(0);
     let mut count = 0;
     let mut bytes = 0;
     for element in elements {
-        let len = element_bytes(element, units);
+        let len = element_size_in_bytes(element, units);
         if count > 0 && (count + element.positions.len() > CHUNK_UNITS_MAX || bytes + len > CHUNK_BYTES_MAX) {
             ends.push(end);
             count = 0;
@@ -211,6 +211,6 @@ fn split_into_chunks(elements: &[&Element], units: &[UnitSummary], ends: &mut Ve
     }
 }
 
-pub(super) fn element_bytes(element: &Element, units: &[UnitSummary]) -> usize {
+pub(super) fn element_size_in_bytes(element: &Element, units: &[UnitSummary]) -> usize {
     element.positions.iter().filter_map(|position| units.get(*position)).map(|unit| unit.len).sum()
 }

@@ -41,7 +41,7 @@ impl ChunkedView {
     pub(crate) fn load_from_manifest(db: &Arc<Db>, id: ChunkedId, cipher: PieceCipher) -> Result<Self> {
         let sealed = db.get(Cf::Chunk, id.unshared_row_key(0))?.ok_or(StoreError::PayloadLost)?;
         let manifest_bytes = sealed.len();
-        let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(payload_lost_error)?;
+        let manifest: Manifest = minicbor::decode(&cipher.decrypt_single_piece(sealed)?).map_err(payload_lost_error)?;
         Ok(Self { db: Arc::clone(db), cipher, report: None, id, manifest: Arc::new(manifest), manifest_bytes })
     }
 
@@ -167,7 +167,7 @@ pub(super) struct UnitReader {
 }
 
 impl UnitReader {
-    fn load_batch(&mut self) -> Result<()> {
+    fn load_and_decrypt_next_chunks(&mut self) -> Result<()> {
         let count = BATCH_CHUNKS.min(self.unread.len());
         let batch = Vec::from_iter(self.unread.drain(..count));
         let keys = Vec::from_iter(batch.iter().map(|(_, chunk)| self.id.chunk_key(chunk.0)));
@@ -183,7 +183,7 @@ impl UnitReader {
 
     fn decrypt_and_buffer_range(&mut self, first: Location, range: &UnitRange) -> Result<()> {
         if !self.loaded.contains_key(&range.chunk) {
-            self.load_batch()?;
+            self.load_and_decrypt_next_chunks()?;
         }
 
         let count = range.positions.len();

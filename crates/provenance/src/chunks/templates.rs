@@ -30,7 +30,7 @@ impl TemplateTable {
         number.and_then(|number| self.0.get(number)).map_or(DICTIONARY, |template| template.as_slice())
     }
 
-    pub(super) fn copy_used(&self, is_used: impl Fn(usize) -> bool) -> Self {
+    pub(super) fn copy_used_templates(&self, is_used: impl Fn(usize) -> bool) -> Self {
         let keep = |(number, template): (usize, &ByteVec)| match is_used(number) {
             true => template.clone(),
             false => ByteVec::from(Vec::new()),
@@ -49,7 +49,7 @@ impl TemplateTable {
 }
 
 /// A hash of a unit's type and field names. A collision only makes a template shorter.
-pub(super) fn hash_shape(unit: &Unit) -> u64 {
+pub(super) fn hash_type_and_field_names(unit: &Unit) -> u64 {
     let mut hasher = DefaultHasher::new();
     unit.type_name.hash(&mut hasher);
     unit.attributes.first().map(|attribute| attribute.path.len()).hash(&mut hasher);

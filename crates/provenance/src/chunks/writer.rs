@@ -15,10 +15,10 @@ use zeroize::Zeroizing;
 use super::elements::{Element, ElementGrouper};
 use super::front::{FRONT_BYTES_MAX, parse_front};
 use super::manifest::Manifest;
-use super::plan::{NewUnit, Plan, UnitSummary, element_bytes};
+use super::plan::{NewUnit, Plan, UnitSummary, element_size_in_bytes};
 use super::reader::ChunkedView;
 use super::segment::UnitRecord;
-use super::templates::{TemplateBuilder, hash_shape};
+use super::templates::{TemplateBuilder, hash_type_and_field_names};
 use crate::db::{Batch, ChunkUsage, ChunkedId, Db, PIECE_BYTES, PiecesRef};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};
@@ -65,16 +65,16 @@ impl ViewSurvey {
         let mut templates = TemplateBuilder::default();
         let mut decoded = decoded.iter();
         let proof = split(payload, |bytes| {
-            let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
+            let unit = decoded.next().ok_or_else(|| io::Error::other(inconsistent_view_units_error()))?;
             grouper.add(units.len(), &unit);
-            units.push(summarise_and_update_template(bytes, hash_shape(&unit), &mut templates));
+            units.push(summarise_and_update_template(bytes, hash_type_and_field_names(&unit), &mut templates));
             Ok(())
         });
-        let Some(proof) = none_if_unsupported(proof)? else { return Ok(None) };
+        let Some(proof) = ignore_view_parse_error(proof)? else { return Ok(None) };
 
         // An element has to fit in one chunk, which is one database row.
         let elements = grouper.elements;
-        if elements.iter().any(|element| element_bytes(element, &units) > ELEMENT_BYTES_MAX) {
+        if elements.iter().any(|element| element_size_in_bytes(element, &units) > ELEMENT_BYTES_MAX) {
             return Ok(None);
         }
 
@@ -151,7 +151,11 @@ impl ViewSurvey {
             )?;
         }
 
-        batch.put(Cf::Chunk, id.unshared_row_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(manifest)))?);
+        batch.put(
+            Cf::Chunk,
+            id.unshared_row_key(0),
+            cipher.encrypt_as_single_piece(&Zeroizing::new(codec::encode(manifest)))?,
+        );
         Ok(())
     }
 
@@ -184,7 +188,8 @@ impl ViewSurvey {
         // `split` calls back with the bytes of each unit, in the same order as in the first pass.
         let mut summaries = self.units.iter().enumerate();
         let outcome = split(stored, |bytes| {
-            let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
+            let (position, summary) =
+                summaries.next().ok_or_else(|| io::Error::other(inconsistent_view_units_error()))?;
             match new_units.get(position) {
                 Some(Some(unit)) => {
                     writer.add_unit_and_flush_chunk(batch, *unit, summary.shape, bytes).map_err(io::Error::other)
@@ -194,13 +199,13 @@ impl ViewSurvey {
             }
         });
 
-        outcome.map(drop).map_err(classify_second_pass_error)
+        outcome.map(drop).map_err(convert_view_reread_error)
     }
 }
 
 /// Returns `None` for a payload that does not parse. One with extensions of a later release could not be put
 /// together again.
-fn none_if_unsupported(outcome: Result<ViewProof, ReadError>) -> Result<Option<ViewProof>> {
+fn ignore_view_parse_error(outcome: Result<ViewProof, ReadError>) -> Result<Option<ViewProof>> {
     match outcome {
         Ok(proof) => Ok(Some(proof)),
         Err(ReadError::View(_)) => Ok(None),
@@ -209,9 +214,9 @@ fn none_if_unsupported(outcome: Result<ViewProof, ReadError>) -> Result<Option<V
 }
 
 /// The first pass parsed the same bytes, so a parse error in the second means that they have changed.
-fn classify_second_pass_error(error: ReadError) -> StoreError {
+fn convert_view_reread_error(error: ReadError) -> StoreError {
     match error {
-        ReadError::View(_) => wrong_units_error(),
+        ReadError::View(_) => inconsistent_view_units_error(),
         ReadError::Source(error) => StoreError::of_stream(error),
     }
 }
@@ -280,6 +285,6 @@ fn put_and_commit_if_full(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result
     Ok(())
 }
 
-const fn wrong_units_error() -> StoreError {
+const fn inconsistent_view_units_error() -> StoreError {
     StoreError::Inconsistent { what: "units of a view" }
 }

@@ -33,7 +33,7 @@ impl Cursors {
                 claims
                     .new
                     .iter()
-                    .for_each(|(number, uuid)| batch.put(Cf::Cursor, number_key(*number), uuid.as_bytes()));
+                    .for_each(|(number, uuid)| batch.put(Cf::Cursor, numeric_id_row_key(*number), uuid.as_bytes()));
                 batch.commit_unsynced()?;
             }
             displaced.append(&mut claims.displaced);
@@ -43,7 +43,7 @@ impl Cursors {
 
     /// The UUID to which a numeric id is assigned.
     pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
-        self.db.get(Cf::Cursor, number_key(number))?.map(decode_owner).transpose()
+        self.db.get(Cf::Cursor, numeric_id_row_key(number))?.map(decode_owner).transpose()
     }
 
     /// Finds, for each UUID, the first candidate id that is free or already its own. Writes nothing.
@@ -53,20 +53,20 @@ impl Cursors {
         candidate: &impl Fn(&ObjectUuid, u32) -> u32,
     ) -> Result<NumericIdClaims> {
         // Nearly every uuid gets its first candidate, so those are read together.
-        let first_keys: Vec<Key> = uuids.iter().map(|uuid| number_key(candidate(uuid, 0))).collect();
+        let first_keys: Vec<Key> = uuids.iter().map(|uuid| numeric_id_row_key(candidate(uuid, 0))).collect();
         let first_rows = self.db.get_many(Cf::Cursor, &first_keys)?;
 
         let mut claims = NumericIdClaims::default();
         for (uuid, first_row) in uuids.iter().zip(first_rows) {
             if !claims.try_claim(uuid, candidate(uuid, 0), first_row)? {
-                self.claim_later_candidate(&mut claims, uuid, candidate)?;
+                self.claim_fallback_numeric_id(&mut claims, uuid, candidate)?;
             }
         }
         Ok(claims)
     }
 
     /// Tries the further candidates of a UUID whose first one belongs to another.
-    fn claim_later_candidate(
+    fn claim_fallback_numeric_id(
         &self,
         claims: &mut NumericIdClaims,
         uuid: &ObjectUuid,
@@ -74,7 +74,7 @@ impl Cursors {
     ) -> Result<()> {
         for attempt in 1..ATTEMPTS_MAX {
             let number = candidate(uuid, attempt);
-            let row = self.db.get(Cf::Cursor, number_key(number))?;
+            let row = self.db.get(Cf::Cursor, numeric_id_row_key(number))?;
             if claims.try_claim(uuid, number, row)? {
                 claims.displaced.push((*uuid, number));
                 break;
@@ -107,7 +107,7 @@ fn decode_owner(row: Vec<u8>) -> Result<ObjectUuid> {
     row.try_into().map(ObjectUuid).map_err(|_| StoreError::Inconsistent { what: "numeric id" })
 }
 
-fn number_key(number: u32) -> Key {
+fn numeric_id_row_key(number: u32) -> Key {
     Key::from_bytes(PREFIX).append(&number.to_be_bytes())
 }
 

@@ -17,7 +17,7 @@ impl Cursors {
     /// Stashed content; `None` if there is none, or if its key is gone.
     pub fn stashed(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let Some(row) = self.cursor(name)? else { return Ok(None) };
-        let Some((key, ciphertext)) = split_key_id(&row) else { return Ok(None) };
+        let Some((key, ciphertext)) = split_key_id_and_ciphertext(&row) else { return Ok(None) };
         self.keys.data_keys()?.decrypt_own(key, name.as_bytes(), ciphertext)
     }
 
@@ -28,7 +28,7 @@ impl Cursors {
     pub fn discard_stashed(&self, name: &str) -> Result<()> {
         let Some(row) = self.cursor(name)? else { return Ok(()) };
         // Destroy the key only if it decrypts this content: after a loss of `erase/`, its id may belong to another object.
-        if let Some((key, ciphertext)) = split_key_id(&row)
+        if let Some((key, ciphertext)) = split_key_id_and_ciphertext(&row)
             && self.keys.data_keys()?.decrypt_own(key, name.as_bytes(), ciphertext)?.is_some()
         {
             self.keys.data_keys()?.destroy(&[key])?;
@@ -37,7 +37,7 @@ impl Cursors {
     }
 }
 
-fn split_key_id(row: &[u8]) -> Option<(DataKeyId, &[u8])> {
+fn split_key_id_and_ciphertext(row: &[u8]) -> Option<(DataKeyId, &[u8])> {
     let (key, ciphertext) = row.split_first_chunk()?;
     Some((DataKeyId(u64::from_be_bytes(*key)), ciphertext))
 }

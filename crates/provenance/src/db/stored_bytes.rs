@@ -84,7 +84,7 @@ impl Batch<'_> {
     pub(crate) fn put_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
         // References have their own column family, `Large`. Look there for pieces that this key used before.
         let reference_key = large_value_key(cf, &key)?;
-        let former = self.load_former_pieces(&reference_key)?;
+        let former = self.load_existing_pieces_ref(&reference_key)?;
 
         // A key has either an inline value or a reference to pieces, so writing one removes the other.
         match value {
@@ -115,7 +115,7 @@ impl Batch<'_> {
     }
 
     /// Loads the reference at `reference_key`, unless a prefetch has shown that there is none.
-    fn load_former_pieces(&self, reference_key: &Key) -> Result<Option<PiecesRef>> {
+    fn load_existing_pieces_ref(&self, reference_key: &Key) -> Result<Option<PiecesRef>> {
         if self.without_pieces.contains(reference_key.as_ref()) {
             return Ok(None);
         }
@@ -152,7 +152,7 @@ fn large_value_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
 }
 
 /// Splits a key made by `large_value_key` into the value's column family and key.
-pub(crate) fn split_large_key(large_key: &[u8]) -> Option<(Cf, &[u8])> {
+pub(crate) fn split_large_value_key(large_key: &[u8]) -> Option<(Cf, &[u8])> {
     match large_key.split_first()? {
         (0, key) => Some((Cf::Envelope, key)),
         (1, key) => Some((Cf::Payload, key)),

@@ -12,7 +12,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use super::{EnvelopeRetention, EnvelopeSourceLeaf, Envelopes, StatusRow};
 use crate::db::{Batch, Row, StoredBytes, decode_row};
 use crate::error::{Result, StoreError, none_if_payload_unreadable};
-use crate::objects::{PayloadReader, payload_context};
+use crate::objects::{PayloadReader, payload_encryption_context};
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
@@ -53,7 +53,11 @@ impl DerivedExpiry {
 impl Envelopes {
     /// Adds other hubs' envelopes to `batch`, unless they are already stored or were erased. The caller holds the
     /// commit lock.
-    pub(crate) fn put_relayed(&self, batch: &mut Batch<'_>, envelopes: Vec<RelayedEnvelope>) -> Result<()> {
+    pub(crate) fn put_new_relayed_envelopes(
+        &self,
+        batch: &mut Batch<'_>,
+        envelopes: Vec<RelayedEnvelope>,
+    ) -> Result<()> {
         let digests: Vec<HeaderDigest> = envelopes.iter().map(|envelope| envelope.digest).collect();
         let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
         batch.cache_keys_without_pieces(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
@@ -134,7 +138,7 @@ impl Envelopes {
         let (Some(id), Some(ciphertext)) = (id, ciphertext) else { return Ok(None) };
 
         // The object's data key decrypts both the envelope's key and the stored view, which ends with the payload.
-        let cipher = self.keys.data_keys()?.load_piece_cipher(id, &payload_context(object))?;
+        let cipher = self.keys.data_keys()?.load_piece_cipher(id, &payload_encryption_context(object))?;
         let key = cipher.open_envelope_key(&source.key.sealed)?;
         let stored = PayloadReader::open(&self.db, ciphertext, cipher)?.into_bytes()?;
         let payload = stored.len().checked_sub(source.key.payload_bytes as usize).and_then(|start| stored.get(start..));
@@ -150,7 +154,7 @@ impl Envelopes {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
         let dropped = self.delete_expired_and_surplus(&mut batch, now, surplus, limit)?;
-        let dropped = self.expire_derived_batches(&mut batch, now, dropped, limit)?;
+        let dropped = self.delete_expired_derived_envelopes(&mut batch, now, dropped, limit)?;
         batch.commit_unsynced()?;
         Ok(dropped)
     }
@@ -182,7 +186,7 @@ impl Envelopes {
 
     /// Deletes expired batches of derived envelopes until `dropped` reaches `limit`, and returns the new count. They take
     /// no space, so only their age matters.
-    fn expire_derived_batches(
+    fn delete_expired_derived_envelopes(
         &self,
         batch: &mut Batch<'_>,
         now: UnixSeconds,
@@ -247,7 +251,7 @@ fn put_relayed_envelope(batch: &mut Batch<'_>, envelope: RelayedEnvelope, derive
     if source.is_some() {
         derived.add(&digest, expires);
     } else {
-        put_expiring_bytes(batch, digest, &bytes, expires)?;
+        put_envelope_with_expiry(batch, digest, &bytes, expires)?;
     }
 
     let status = StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
@@ -256,7 +260,7 @@ fn put_relayed_envelope(batch: &mut Batch<'_>, envelope: RelayedEnvelope, derive
 }
 
 /// Stores an envelope's bytes, and the row that schedules their deletion.
-fn put_expiring_bytes(
+fn put_envelope_with_expiry(
     batch: &mut Batch<'_>,
     digest: HeaderDigest,
     bytes: &StoredBytes,

@@ -2,13 +2,13 @@
 
 use zeroize::Zeroizing;
 
-use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, data_keys_error, segments, slot_context};
+use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, data_keys_error, segments, slot_associated_data};
 use crate::error::Result;
 use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number};
 
 impl DataKeys {
     pub(crate) fn load_key(&self, id: DataKeyId) -> Result<DataKey> {
-        self.unwrap_slot(id, &self.read_slot(id)?)
+        self.decrypt_key_from_slot(id, &self.read_slot(id)?)
     }
 
     /// Loads several keys in one round trip to PostgreSQL. `None` for an erased or damaged key.
@@ -17,11 +17,11 @@ impl DataKeys {
             && !ids.is_empty()
         {
             let slots = rows.get_many(&Vec::from_iter(ids.iter().map(|id| id.0)))?;
-            return Ok(ids.iter().zip(slots).map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect());
+            return Ok(ids.iter().zip(slots).map(|(id, slot)| self.decrypt_key_from_slot(*id, &slot?).ok()).collect());
         }
 
         let slots = segments::read_slots(&self.dir, ids);
-        Ok(ids.iter().zip(slots).map(|(id, slot)| self.unwrap_slot(*id, &slot?).ok()).collect())
+        Ok(ids.iter().zip(slots).map(|(id, slot)| self.decrypt_key_from_slot(*id, &slot?).ok()).collect())
     }
 
     /// For each slot of a segment, whether it holds a key that decrypts. A segment that cannot be read has none.
@@ -33,14 +33,14 @@ impl DataKeys {
         let mut intact = vec![false; SLOTS_PER_SEGMENT as usize];
         for (id, slot) in slots.iter().flatten().filter_map(|(id, slot)| Some((parse_trailing_number(id)?, slot))) {
             if let Some(is_intact) = intact.get_mut((id % SLOTS_PER_SEGMENT) as usize) {
-                *is_intact = self.unwrap_slot(DataKeyId(id), slot).is_ok();
+                *is_intact = self.decrypt_key_from_slot(DataKeyId(id), slot).is_ok();
             }
         }
         intact
     }
 
-    fn unwrap_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
-        let key = self.decrypt_nonce_prefixed(&self.kek, &slot_context(id.0), slot)?;
+    fn decrypt_key_from_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
+        let key = self.decrypt_nonce_prefixed(&self.kek, &slot_associated_data(id.0), slot)?;
         Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| data_keys_error(&self.dir))?)))
     }
 

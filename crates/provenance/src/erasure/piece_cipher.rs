@@ -30,7 +30,7 @@ impl PieceCipher {
     }
 
     /// Encrypts a secret in one piece. Consumes the cipher, because further use could repeat the nonce.
-    pub(crate) fn seal_whole(self, plain: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn encrypt_as_single_piece(self, plain: &[u8]) -> Result<Vec<u8>> {
         self.compress_and_seal(CiphertextLayout::Whole, WHOLE_NONCE, plain)
     }
 
@@ -51,8 +51,8 @@ impl PieceCipher {
         plain.ok_or_else(|| data_keys_error(&self.key_dir))
     }
 
-    /// Reverses [`PieceCipher::seal_whole`]. The encoding is not stored, so both are tried; only one authenticates.
-    pub(crate) fn open_whole(&self, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
+    /// Reverses [`PieceCipher::encrypt_as_single_piece`]. The encoding is not stored, so both are tried; only one authenticates.
+    pub(crate) fn decrypt_single_piece(&self, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         let open = |encoding, sealed| self.open_and_decompress(CiphertextLayout::Whole, encoding, WHOLE_NONCE, sealed);
         let plain = open(PlaintextEncoding::Lz4, sealed.clone()).or_else(|| open(PlaintextEncoding::Plain, sealed));
         plain.ok_or_else(|| data_keys_error(&self.key_dir))

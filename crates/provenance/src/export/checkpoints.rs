@@ -57,7 +57,7 @@ impl CheckpointSelector {
     }
 
     pub(super) fn offer_checkpoint(&mut self, checkpoint: StoredHead) {
-        let run = Some(self.identify_run(&checkpoint));
+        let run = Some(self.identify_signers_and_key_period(&checkpoint));
         let starts_run = self.run != run;
         self.run = run;
 
@@ -76,7 +76,7 @@ impl CheckpointSelector {
     }
 
     /// Returns the keys that signed a checkpoint, and the key period of its time stamp.
-    fn identify_run(&self, checkpoint: &StoredHead) -> Run {
+    fn identify_signers_and_key_period(&self, checkpoint: &StoredHead) -> Run {
         let lines = Note::parse(&checkpoint.note).map(|note| note.lines).unwrap_or_default();
         Run {
             keys: lines.into_iter().map(|line| line.hint).collect(),

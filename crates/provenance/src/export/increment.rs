@@ -47,7 +47,7 @@ impl Store {
             writer.add_listed_file(&LogPaths(record.id).checkpoint(), newest.note.as_bytes())?;
 
             // A long backlog is spread over several increments, each of which ends at a signed checkpoint.
-            let last = self.find_increment_end(&record.id, from.saturating_add(leaves_max), newest)?;
+            let last = self.find_increment_end_checkpoint(&record.id, from.saturating_add(leaves_max), newest)?;
             let end = last.head.size;
             if from < end.0 {
                 writer.add_listed_file(&LogPaths(record.id).checkpoint_at(end), last.note.as_bytes())?;
@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// Returns the first checkpoint from `size` on, or `newest` if that comes sooner.
-    fn find_increment_end(&self, log: &LogId, size: u64, newest: StoredHead) -> Result<StoredHead> {
+    fn find_increment_end_checkpoint(&self, log: &LogId, size: u64, newest: StoredHead) -> Result<StoredHead> {
         match self.logs.checkpoints(log, TreeSize(size), 1)?.pop() {
             Some(limit) if limit.head.size < newest.head.size => Ok(limit),
             _ => Ok(newest),

@@ -40,12 +40,12 @@ impl UnfinishedBundle {
 
     /// Adds a file that the manifest does not list, such as the signature.
     pub fn add_unlisted(&mut self, path: &str, content: &[u8]) -> Result<()> {
-        self.writer.add_unlisted(path, content)
+        self.writer.add_file_without_manifest_entry(path, content)
     }
 
     /// Writes the manifest, and renames an archive to its final name.
     pub fn finish(mut self) -> Result<BundleManifest> {
-        self.writer.add_unlisted(MANIFEST_PATH, &self.encoded)?;
+        self.writer.add_file_without_manifest_entry(MANIFEST_PATH, &self.encoded)?;
         if let BundleSink::Archive(archive) = &mut self.writer.sink {
             archive.finish_sync_and_rename().map_err(StoreError::from_io(&archive.path))?;
         }
@@ -85,12 +85,12 @@ impl BundleWriter {
         if self.files.len() == BUNDLE_FILES_MAX {
             return Err(StoreError::BundleTooLarge);
         }
-        self.add_unlisted(path, content)?;
+        self.add_file_without_manifest_entry(path, content)?;
         self.files.push(BundledFile::of(path, content));
         Ok(())
     }
 
-    pub(super) fn add_unlisted(&mut self, path: &str, content: &[u8]) -> Result<()> {
+    pub(super) fn add_file_without_manifest_entry(&mut self, path: &str, content: &[u8]) -> Result<()> {
         // Paths are generated internally, so one that escapes the bundle is a bug.
         if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(StoreError::Inconsistent { what: "bundle path" });

@@ -62,7 +62,7 @@ pub(super) fn check_log(
     drop(commit);
     checker.expected.extents.insert(number, extent);
 
-    checker.check_leaves_and_end(extent, edges);
+    checker.check_leaves_and_tree_edges(extent, edges);
 }
 
 /// The apparent size of a log: the largest one implied by its stored leaves or its partial Merkle tiles.
@@ -117,7 +117,7 @@ impl LogChecker<'_> {
     }
 
     /// Checks the first `extent` leaves, and then that the rebuilt tree ends in the stored `edges`.
-    fn check_leaves_and_end(&mut self, extent: u64, edges: Result<EdgeTiles>) {
+    fn check_leaves_and_tree_edges(&mut self, extent: u64, edges: Result<EdgeTiles>) {
         // Leaves are stored in bundles of a fixed size. Check them in order, until damage makes the rest unverifiable.
         for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
             let can_continue = self.check_bundle_and_extend_tree(first..extent.min(first + BUNDLE_LEAVES));
@@ -128,14 +128,14 @@ impl LogChecker<'_> {
             (self.options.progress)(FsckProgress { part: &self.record.origin, done, total: Some(extent) });
         }
 
-        self.check_end_of_log(edges);
+        self.check_edge_tiles_and_head(edges);
     }
 
     /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.
     fn check_bundle_and_extend_tree(&mut self, range: Range<u64>) -> bool {
         let rows = match self.store.logs.read_leaf_rows(self.number, range.clone()) {
             Ok(rows) => rows,
-            Err(error) => return self.report_and_use_stored_hashes(range, DamageKind::from_error(&error)),
+            Err(error) => return self.report_and_skip_unreadable_leaves(range, DamageKind::from_error(&error)),
         };
 
         let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
@@ -144,7 +144,7 @@ impl LogChecker<'_> {
     }
 
     /// Reports unreadable leaves, and goes on with their stored hashes. Returns `false` if that is not possible.
-    fn report_and_use_stored_hashes(&mut self, range: Range<u64>, fault: DamageKind) -> bool {
+    fn report_and_skip_unreadable_leaves(&mut self, range: Range<u64>, fault: DamageKind) -> bool {
         // A full bundle can be fetched again, provided that the tree still has the hashes to verify it against. Of this
         // hub's own log, peers have only the leaves that it has signed.
         let is_full = range.end - range.start == BUNDLE_LEAVES;
@@ -205,7 +205,7 @@ impl LogChecker<'_> {
             self.check_private_opening(index, &row, opening);
         }
         self.expected.indexes.add_leaf_index_rows(self.number, LeafIndex(index), &row.leaf, row.header.is_some());
-        self.check_replicated_parts(index, row, opening);
+        self.check_header_and_public_opening(index, row, opening);
     }
 
     /// Checks a private opening. It can be recovered only from the envelope that carried it, or from a backup.
@@ -217,7 +217,7 @@ impl LogChecker<'_> {
     }
 
     /// Checks the header and any public opening. They are replicated with the leaf, so peers have them.
-    fn check_replicated_parts(&mut self, index: u64, row: StoredRow, opening: Option<&Opening>) {
+    fn check_header_and_public_opening(&mut self, index: u64, row: StoredRow, opening: Option<&Opening>) {
         let is_public = row.leaf.kind.opening_is_public();
         let public_opening = if is_public { opening.cloned() } else { None };
         let entry = Entry { leaf: row.leaf, header: row.header, opening: public_opening };
@@ -329,7 +329,7 @@ impl LogChecker<'_> {
     }
 
     /// After the last leaf, checks the stored right edge of the tree and the log's newest signed head.
-    fn check_end_of_log(&mut self, edges: Result<EdgeTiles>) {
+    fn check_edge_tiles_and_head(&mut self, edges: Result<EdgeTiles>) {
         if !matches!(edges, Ok(edges) if edges == self.edges) {
             self.add_finding(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }

@@ -17,7 +17,7 @@ use crate::db::{Batch, decode_row};
 use crate::error::{Result, StoreError};
 use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, put_tile, read_hashes_from_tiles};
 use crate::logs::{HEAD_SIGNED, LogRecord, Logs, StoredHead};
-use crate::own_log::{PendingRow, pending_key};
+use crate::own_log::{PendingRow, pending_head_row_key};
 use crate::restored::OWN_LOG_LOST;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
@@ -160,16 +160,16 @@ impl Store {
                 return Ok(());
             }
             let taken = Some(self.find_undo_records(log, first)?.into_values().collect());
-            batch.put_row(Cf::Head, pending_key(log), &PendingRow { head, first, taken });
+            batch.put_row(Cf::Head, pending_head_row_key(log), &PendingRow { head, first, taken });
         } else {
-            batch.delete(Cf::Head, pending_key(log));
+            batch.delete(Cf::Head, pending_head_row_key(log));
         }
         batch.commit()
     }
 
     /// Prepares this hub's log for truncation, and blocks the writer until enough peers have reported the log's size. Unsigned
     /// leaves are queued again. If they are unreadable, frees their idempotency keys and returns their range.
-    pub(super) fn prepare_own_truncation(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<Range<u64>> {
+    pub(super) fn prepare_own_log_truncation(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<Range<u64>> {
         self.db.write(|batch| batch.put(Cf::Cursor, OWN_LOG_LOST, [1]))?;
         let signed = self.rebuild_signed_head(log, plan)?;
         let _ = self.set_aside_unsigned(&plan.own).inspect_err(|error| {
@@ -235,7 +235,7 @@ impl Store {
                 match self.recover_log_record(log, consortium) {
                     Some(record) => {
                         self.db.write(|batch| batch.put_row(Cf::Log, record.id, &record))?;
-                        self.logs.reload_numbers()?;
+                        self.logs.reload_log_numbers()?;
                     }
                     None => self.drop_log(log)?,
                 }

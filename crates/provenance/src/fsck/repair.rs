@@ -60,7 +60,7 @@ struct ReceptionLosses<'h> {
 
 impl ReceptionLosses<'_> {
     /// Whether a dropped range covers a leaf's opening, its inbox row or its inbox bitmap.
-    fn is_leaf_in_hole(&self, log: LogNumber, index: LeafIndex) -> bool {
+    fn is_leaf_in_unreadable_range(&self, log: LogNumber, index: LeafIndex) -> bool {
         let key = Key::from_leaf(log, index);
         let bitmap = inbox::bitmap_key(log, index);
         self.leaf_holes.iter().any(|hole| {
@@ -287,7 +287,7 @@ impl Store {
         size: TreeSize,
         is_own: bool,
     ) -> Result<Option<StoreFinding>> {
-        let lost_leaves = if is_own { self.prepare_own_truncation(log, plan)? } else { Range::default() };
+        let lost_leaves = if is_own { self.prepare_own_log_truncation(log, plan)? } else { Range::default() };
         self.truncate_log(log, size)?;
 
         if lost_leaves.is_empty() {
@@ -318,13 +318,13 @@ impl Store {
 
         let mut affected = BTreeSet::new();
         for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
-            affected.extend(self.find_lost_receptions(&losses, LogNumber(record.number))?);
+            affected.extend(self.find_leaves_with_lost_data(&losses, LogNumber(record.number))?);
         }
         Ok(affected)
     }
 
     /// Lists the readable leaves of one log that `losses` affects.
-    fn find_lost_receptions(
+    fn find_leaves_with_lost_data(
         &self,
         losses: &ReceptionLosses<'_>,
         log: LogNumber,
@@ -336,7 +336,7 @@ impl Store {
             let Ok(rows) = self.logs.read_leaf_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
             for (index, row) in (first..).map(LeafIndex).zip(rows) {
                 // Only a leaf with a header has an envelope that can be received again.
-                if row.header.is_some() && self.may_have_lost_reception(losses, log, index, row.leaf.kind)? {
+                if row.header.is_some() && self.may_have_lost_received_data(losses, log, index, row.leaf.kind)? {
                     affected.push((log, index));
                 }
             }
@@ -345,7 +345,7 @@ impl Store {
     }
 
     /// Whether something that was received with a leaf may have been dropped.
-    fn may_have_lost_reception(
+    fn may_have_lost_received_data(
         &self,
         losses: &ReceptionLosses<'_>,
         log: LogNumber,
@@ -354,7 +354,7 @@ impl Store {
     ) -> Result<bool> {
         let key = Key::from_leaf(log, index);
         let grant_lost = losses.has_lost_keys && kind == LeafKind::KeyGrant;
-        let opening_lost = losses.is_leaf_in_hole(log, index) && !self.db.contains(Cf::Opening, &key)?;
+        let opening_lost = losses.is_leaf_in_unreadable_range(log, index) && !self.db.contains(Cf::Opening, &key)?;
 
         // A rejected object also has an opening but no record. It will be rejected again.
         let lacks_record = losses.surviving_objects.as_ref().is_some_and(|leaves| !leaves.contains(&(log, index)));
@@ -365,7 +365,7 @@ impl Store {
 
     fn list_object_leaves(&self) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
         let rows = self.db.scan(Cf::Object, &[], None);
-        rows.filter_map(|row| row.map(|(key, _)| parse_object_leaf(&key)).transpose()).collect()
+        rows.filter_map(|row| row.map(|(key, _)| parse_leaf_from_object_key(&key)).transpose()).collect()
     }
 
     /// Puts leaves back into the inbox, so that their envelopes are processed again.
@@ -396,7 +396,7 @@ fn list_irreplaceable_losses(holes: &[UnreadableRange]) -> Vec<StoreFinding> {
 /// Log and index at the end of an object's key.
 const LEAF_KEY_BYTES: usize = 4 + 8;
 
-fn parse_object_leaf(key: &[u8]) -> Option<(LogNumber, LeafIndex)> {
+fn parse_leaf_from_object_key(key: &[u8]) -> Option<(LogNumber, LeafIndex)> {
     let log = key.len().checked_sub(LEAF_KEY_BYTES).and_then(|at| key.get(at..)?.first_chunk::<4>())?;
     Some((LogNumber(u32::from_be_bytes(*log)), LeafIndex(parse_trailing_number(key)?)))
 }

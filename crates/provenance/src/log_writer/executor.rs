@@ -86,7 +86,7 @@ impl WriterLoop {
 
         // Load the appends that were queued on disk but have not reached the log (intakes). First drop those that
         // confirm the state of other hubs' logs, because they would conflict with newer confirmations.
-        store.delete_queued_heads()?;
+        store.delete_queued_log_confirmations()?;
         let intakes = store.load_queued_appends()?;
 
         // The state machine does no I/O. Its first commands wait in `pending_outputs` until the loop runs.

@@ -32,12 +32,12 @@ impl Logs {
 
         // If the open bundle does not become full, the leaves only extend the tail of single rows.
         if end - bundle_start < BUNDLE_LEAVES {
-            put_tail(batch, number, first, rows);
+            put_unbundled_leaf_rows(batch, number, first, rows);
             return Ok(());
         }
 
         // Otherwise remove the tail's rows, and start the bundle with them.
-        let mut bundle = self.take_tail(batch, number, bundle_start..first)?;
+        let mut bundle = self.take_unbundled_leaf_rows(batch, number, bundle_start..first)?;
         for (index, row) in (first..).zip(rows) {
             bundle.push(row);
 
@@ -51,13 +51,18 @@ impl Logs {
 
         // The leaves that fill no bundle are the new tail.
         let rest_start = end - bundle.len() as u64;
-        put_tail(batch, number, rest_start, bundle);
+        put_unbundled_leaf_rows(batch, number, rest_start, bundle);
         Ok(())
     }
 
     /// Returns the single rows of the leaves in `range`, and deletes them. Fails if one is missing.
-    fn take_tail(&self, batch: &mut Batch<'_>, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
-        let rows = self.read_tail(number, range.clone())?;
+    fn take_unbundled_leaf_rows(
+        &self,
+        batch: &mut Batch<'_>,
+        number: LogNumber,
+        range: Range<u64>,
+    ) -> Result<Vec<Vec<u8>>> {
+        let rows = self.read_unbundled_leaf_rows(number, range.clone())?;
         if rows.len() as u64 != range.end - range.start {
             return Err(StoreError::Inconsistent { what: "tail" });
         }
@@ -126,10 +131,10 @@ impl Logs {
 
     /// Reads and parses the leaves in `range` that are stored as single rows.
     fn read_and_parse_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
-        self.read_tail(number, range)?.iter().map(|row| StoredRow::parse(row)).collect()
+        self.read_unbundled_leaf_rows(number, range)?.iter().map(|row| StoredRow::parse(row)).collect()
     }
 
-    fn read_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
+    fn read_unbundled_leaf_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
         let prefix = Key::from_log(number);
         let start = Key::from_leaf(number, LeafIndex(range.start));
         let mut out = Vec::new();
@@ -158,7 +163,12 @@ impl Logs {
 }
 
 /// Writes one row per leaf, beginning at index `first`.
-fn put_tail(batch: &mut Batch<'_>, number: LogNumber, first: u64, rows: impl IntoIterator<Item = Vec<u8>>) {
+fn put_unbundled_leaf_rows(
+    batch: &mut Batch<'_>,
+    number: LogNumber,
+    first: u64,
+    rows: impl IntoIterator<Item = Vec<u8>>,
+) {
     for (index, row) in (first..).zip(rows) {
         batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row);
     }

@@ -82,7 +82,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LogNumber, LeafIndex)]) -
 
 pub(crate) fn get(db: &Db, log: LogNumber, index: LeafIndex) -> Result<Option<InboxEntry>> {
     match db.get_row(Cf::Inbox, Key::from_leaf(log, index))? {
-        None => Ok(is_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),
+        None => Ok(is_leaf_bit_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),
         entry => Ok(entry),
     }
 }
@@ -131,7 +131,7 @@ fn set_or_clear_bits(
     leaves: impl Iterator<Item = (LogNumber, LeafIndex)>,
     value: bool,
 ) -> Result<()> {
-    for ((log, first), mask) in build_masks(leaves) {
+    for ((log, first), mask) in build_leaf_bitmap_masks(leaves) {
         let key = bitmap_key(log, LeafIndex(first));
         let before = read_bitmap(batch.db(), &key)?;
         let mut after = before;
@@ -149,7 +149,7 @@ fn set_or_clear_bits(
 
 /// Collects the bits of `leaves` in one mask for each bitmap row, so that the row is read and written only once. A
 /// row covers 256 consecutive entries of one log, and its mask is keyed by the first of them.
-fn build_masks(leaves: impl Iterator<Item = (LogNumber, LeafIndex)>) -> BTreeMap<(LogNumber, u64), Bitmap> {
+fn build_leaf_bitmap_masks(leaves: impl Iterator<Item = (LogNumber, LeafIndex)>) -> BTreeMap<(LogNumber, u64), Bitmap> {
     let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
     for (log, index) in leaves {
         let (byte, bit) = bit_position(index);
@@ -175,10 +175,13 @@ fn parse_bitmap((key, value): Row) -> Result<Vec<LeafIndex>> {
     let first = parse_trailing_number(&key)
         .and_then(|bundle| bundle.checked_mul(BUNDLE_LEAVES))
         .ok_or_else(inconsistent_error)?;
-    Ok((0..BUNDLE_LEAVES).map(|offset| LeafIndex(first + offset)).filter(|index| is_set(&bitmap, *index)).collect())
+    Ok((0..BUNDLE_LEAVES)
+        .map(|offset| LeafIndex(first + offset))
+        .filter(|index| is_leaf_bit_set(&bitmap, *index))
+        .collect())
 }
 
-fn is_set(bitmap: &Bitmap, index: LeafIndex) -> bool {
+fn is_leaf_bit_set(bitmap: &Bitmap, index: LeafIndex) -> bool {
     let (byte, bit) = bit_position(index);
     bitmap.get(byte).is_some_and(|byte| byte & bit != 0)
 }

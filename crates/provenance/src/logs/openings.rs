@@ -4,7 +4,7 @@ use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::log::backup::BackedUpLeaf;
 use cresset_protocol::log::record::{AuditPart, Opening};
 
-use crate::db::{CborRow, decode_numbered};
+use crate::db::{CborRow, decode_row_with_key_number};
 use crate::error::Result;
 use crate::logs::Logs;
 use crate::schema::{Cf, Key};
@@ -66,6 +66,6 @@ impl Logs {
         let number = self.log_number(log)?;
         let start = Key::from_leaf(number, from);
         let rows = self.db.scan(cf, Key::from_log(number).as_ref(), Some(start.as_ref())).take(limit);
-        rows.map(|row| decode_numbered(cf, row?, LeafIndex)).collect()
+        rows.map(|row| decode_row_with_key_number(cf, row?, LeafIndex)).collect()
     }
 }

@@ -110,7 +110,7 @@ impl Logs {
     }
 
     /// Prefetches for [`Logs::is_behind_fork`], which is called for every received record.
-    pub(crate) fn prefetch_evidence(&self) -> Prefetch {
+    pub(crate) fn prefetch_fork_evidence(&self) -> Prefetch {
         let logs = self.db.postgres_databases().and_then(|_| self.log_ids());
         self.db.prefetch(Cf::Evidence, logs.into_iter().flatten().map(|log| log.0))
     }

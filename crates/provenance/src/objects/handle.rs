@@ -18,7 +18,7 @@ pub struct Objects {
 }
 
 /// Binds a payload's ciphertext to its object. Omits the leaf index, which is not yet known when this hub encrypts its own object.
-pub(crate) fn payload_context(object: &ObjectRef) -> EncryptionContext {
+pub(crate) fn payload_encryption_context(object: &ObjectRef) -> EncryptionContext {
     let ObjectRef { uuid, version, log, .. } = object;
     EncryptionContext::new(&[b"payload", uuid.as_bytes(), &version.0.to_be_bytes(), log.as_bytes()])
 }

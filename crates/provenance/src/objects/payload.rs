@@ -11,7 +11,7 @@ use crate::db::{PIECE_BYTES, PieceWriter, PiecesRef, StoredBytes};
 use crate::erasure::{DataKey, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError};
 use crate::large::{MEMORY_BYTES_MAX, PieceSplitter};
-use crate::objects::{Objects, payload_context};
+use crate::objects::{Objects, payload_encryption_context};
 use crate::record::ObjectRef;
 
 /// An object's payload or a queued document, not yet committed. If dropped, it is deleted and its key never reaches disk.
@@ -119,7 +119,7 @@ impl PayloadWriter {
         })?;
         // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.
         let (len, ciphertext) = if pieces.count() == 0 {
-            (rest.len() as u64, StoredBytes::Whole(cipher.seal_whole(&rest)?))
+            (rest.len() as u64, StoredBytes::Whole(cipher.encrypt_as_single_piece(&rest)?))
         } else {
             pieces.write_piece(rest.len(), &cipher.compress_and_encrypt_piece(pieces.count(), true, &rest)?)?;
             let pieces = pieces.finish()?;
@@ -188,7 +188,7 @@ impl Objects {
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn payload_writer(&self, object: &ObjectRef) -> Result<PayloadWriter> {
-        self.create_writer(payload_context(object))
+        self.create_writer(payload_encryption_context(object))
     }
 
     pub(crate) fn create_writer(&self, context: EncryptionContext) -> Result<PayloadWriter> {

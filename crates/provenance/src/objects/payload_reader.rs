@@ -10,7 +10,7 @@ use crate::chunks::ChunkedView;
 use crate::db::{Db, PIECE_BYTES, PiecesRef, StoredBytes};
 use crate::erasure::{DataKeyId, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError, none_if_payload_unreadable};
-use crate::objects::{Objects, payload_context};
+use crate::objects::{Objects, payload_encryption_context};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
@@ -67,7 +67,7 @@ impl PayloadReader {
     pub(crate) fn open(db: &Arc<Db>, stored: StoredBytes, cipher: PieceCipher) -> Result<Self> {
         match stored {
             StoredBytes::Whole(ciphertext) => {
-                let plain = cipher.open_whole(ciphertext)?;
+                let plain = cipher.decrypt_single_piece(ciphertext)?;
                 Ok(Self { len: plain.len() as u64, plain, position: 0, following: None })
             }
             StoredBytes::Pieces(pieces) => match pieces.chunked_id() {
@@ -217,7 +217,8 @@ impl Objects {
             let Some(token) = admit(number, &details) else { continue };
 
             // The cipher is bound to this object, so another object's ciphertext would not decrypt.
-            let cipher = self.keys.data_keys()?.create_piece_cipher(&key, &payload_context(&record.object))?;
+            let cipher =
+                self.keys.data_keys()?.create_piece_cipher(&key, &payload_encryption_context(&record.object))?;
             row_keys.push(self.logs.object_key(&record.object)?);
             admitted.push((token, record.object, cipher));
         }
@@ -228,7 +229,7 @@ impl Objects {
         for ((token, object, cipher), row) in admitted.into_iter().zip(rows) {
             // A large payload is stored in pieces and has no row here. A damaged one fails to decrypt.
             let Some(ciphertext) = row else { continue };
-            let Ok(plaintext) = cipher.open_whole(ciphertext) else { continue };
+            let Ok(plaintext) = cipher.decrypt_single_piece(ciphertext) else { continue };
 
             // If the object was counted as unreadable, it no longer is.
             self.keys.record_read_outcome(EncryptedItem::Object(object), &Ok(()));
@@ -242,7 +243,7 @@ impl Objects {
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
         let id = record.data_key.ok_or(StoreError::Erased)?;
         let ciphertext = self.db.get_stored_bytes(Cf::Payload, &key)?.ok_or(StoreError::PayloadLost)?;
-        self.open_ciphertext(id, &payload_context(object), ciphertext).map(Some)
+        self.open_decrypting_reader(id, &payload_encryption_context(object), ciphertext).map(Some)
     }
 
     /// Whether the data key `id` decrypts `ciphertext`. After a loss of `erase/`, an old row may refer to a missing key or to another
@@ -253,10 +254,10 @@ impl Objects {
         context: &EncryptionContext,
         ciphertext: StoredBytes,
     ) -> Result<bool> {
-        Ok(none_if_payload_unreadable(self.open_ciphertext(id, context, ciphertext))?.is_some())
+        Ok(none_if_payload_unreadable(self.open_decrypting_reader(id, context, ciphertext))?.is_some())
     }
 
-    pub(crate) fn open_ciphertext(
+    pub(crate) fn open_decrypting_reader(
         &self,
         id: DataKeyId,
         context: &EncryptionContext,

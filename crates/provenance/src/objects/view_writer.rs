@@ -8,7 +8,7 @@ use cresset_protocol::object::units::Units;
 use crate::chunks::{ChunkedView, UNITS_MIN, ViewSurvey};
 use crate::db::decode_row;
 use crate::error::Result;
-use crate::objects::{NewPayload, Objects, PayloadWriter, payload_context};
+use crate::objects::{NewPayload, Objects, PayloadWriter, payload_encryption_context};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
@@ -49,7 +49,7 @@ impl ViewWriter<'_> {
         // The spool's key has used its nonces, so the manifest needs another.
         let keys = objects.keys.data_keys()?;
         let key = keys.generate_key()?;
-        let context = payload_context(&object);
+        let context = payload_encryption_context(&object);
         let cipher = keys.create_piece_cipher(&key, &context)?;
         let sealed_envelope_key = match envelope {
             Some((envelope_key, payload_bytes)) => Some((cipher.seal_envelope_key(envelope_key)?, payload_bytes)),
@@ -99,7 +99,7 @@ impl Objects {
         let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
         let Some(data_key) = record.and_then(|record| record.data_key) else { return Ok(None) };
 
-        let cipher = self.keys.data_keys()?.load_piece_cipher(data_key, &payload_context(object));
+        let cipher = self.keys.data_keys()?.load_piece_cipher(data_key, &payload_encryption_context(object));
         let view = cipher.and_then(|cipher| ChunkedView::load_from_manifest(&self.db, id, cipher));
         // A readable manifest says nothing about the chunks, so it does not clear an earlier failure.
         if view.is_err() {

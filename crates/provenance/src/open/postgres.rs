@@ -63,12 +63,12 @@ impl Store {
         }
 
         let store = Self::from_db(db)?;
-        store.forward_changes(replica);
+        store.forward_replica_changes_to_listeners(replica);
         Ok(store)
     }
 
     /// Reports the writer's commits to this store's listeners, as if they had been made here.
-    fn forward_changes(&self, replica: &Replica) {
+    fn forward_replica_changes_to_listeners(&self, replica: &Replica) {
         let weak_db = Arc::downgrade(&self.db);
         let sightings = Arc::clone(&self.sightings.sighting_changes);
         replica.on_change(move |changes| {

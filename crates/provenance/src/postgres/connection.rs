@@ -59,7 +59,7 @@ impl Connection {
 
         std::thread::Builder::new().name("postgres".into()).spawn(move || {
             let _permit = permit;
-            connect_and_serve(config, tls, &report, inbox);
+            connect_and_run_jobs(config, tls, &report, inbox);
         })?;
 
         let outcome = connected.recv_timeout(CONNECT_TIMEOUT)?;
@@ -80,7 +80,7 @@ impl Connection {
 }
 
 /// Connects, reports the outcome, and then runs the jobs in `inbox` until the [`Connection`] is dropped.
-fn connect_and_serve(
+fn connect_and_run_jobs(
     config: Config,
     tls: MakeRustlsConnect,
     report: &Sender<Result<(), PgSessionError>>,

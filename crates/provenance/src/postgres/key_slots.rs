@@ -40,7 +40,7 @@ impl KeySlots {
         }
     }
 
-    pub(crate) fn are_restored(&self) -> Result<bool, PostgresError> {
+    pub(crate) fn are_restored_from_backup(&self) -> Result<bool, PostgresError> {
         self.0.main.contains(STATE, RESTORED)
     }
 

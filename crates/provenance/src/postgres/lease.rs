@@ -70,9 +70,9 @@ impl Lease {
     /// # Errors
     /// [`PostgresError::ErasedRowsKept`] or a database error. The background thread then retries every minute.
     pub fn scrub(&self) -> Result<(), PostgresError> {
-        self.writers
-            .iter()
-            .try_for_each(|writer| scrub::scrub_and_record_failure(writer, &scrub::load_requests(writer)?))
+        self.writers.iter().try_for_each(|writer| {
+            scrub::scrub_and_record_failure(writer, &scrub::load_table_rewrite_requests(writer)?)
+        })
     }
 
     /// The error of the last attempt to remove erased data from the server's files, if it failed. Does not block.
@@ -92,6 +92,6 @@ fn acquire_writer_and_start_scrubbing(
     loss: &Arc<LeaseLoss>,
 ) -> Result<Option<Arc<PgWriter>>, PostgresError> {
     let Some(writer) = PgWriter::try_acquire(servers, loss)? else { return Ok(None) };
-    scrub::start_background_scrub(&writer)?;
+    scrub::spawn_erased_row_scrubber(&writer)?;
     Ok(Some(writer))
 }

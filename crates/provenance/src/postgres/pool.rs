@@ -54,7 +54,7 @@ impl Pool {
         job: impl FnOnce(&mut PgSession) -> Result<T, PgSessionError> + Send + 'static,
     ) -> Result<T, PgSessionError> {
         // Claim a place in the pool, and release the lock before talking to the server.
-        let mut state = self.wait_for_free_place()?;
+        let mut state = self.wait_for_free_connection_slot()?;
         let server = self.server();
         state.busy.push(server);
         let idle = state.idle.pop().filter(|connection| connection.server == server);
@@ -95,7 +95,7 @@ impl Pool {
     }
 
     /// Locks the pool once the current server has fewer than the maximum of busy connections.
-    fn wait_for_free_place(&self) -> Result<MutexGuard<'_, PoolState>, PgSessionError> {
+    fn wait_for_free_connection_slot(&self) -> Result<MutexGuard<'_, PoolState>, PgSessionError> {
         let is_full = |state: &mut PoolState| {
             let server = self.server();
             state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX

@@ -85,7 +85,7 @@ impl PrefetchedRows {
             ROWS_MAX + 1
         );
         let response = session.query(&sql, &[&starts, &ends])?;
-        let mut complete = group_complete_prefixes(starts, response)?;
+        let mut complete = group_rows_by_complete_prefix(starts, response)?;
 
         // A commit during the query has removed the prefixes that it touched, so those get no stale rows.
         for (prefix, rows) in lock_ignoring_poison(&self.rows).iter_mut() {
@@ -96,7 +96,7 @@ impl PrefetchedRows {
 }
 
 /// Groups the rows by prefix, in key order. A prefix that exceeds a limit is left out, and is read on demand.
-fn group_complete_prefixes(
+fn group_rows_by_complete_prefix(
     prefixes: Vec<Vec<u8>>,
     response: Vec<postgres::Row>,
 ) -> Result<BTreeMap<Vec<u8>, Vec<Row>>, PgSessionError> {

@@ -27,7 +27,7 @@ const TABLE_BYTES_MAX: i64 = 64 << 20;
 type ScrubRequest = (Vec<u8>, Vec<u8>);
 
 /// Scrubs in the background until the lease ends.
-pub(super) fn start_background_scrub(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
+pub(super) fn spawn_erased_row_scrubber(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
     let loss = Arc::clone(&writer.loss);
     let writer = Arc::downgrade(writer);
     std::thread::Builder::new().name("postgres-scrub".into()).spawn(move || {
@@ -39,7 +39,7 @@ pub(super) fn start_background_scrub(writer: &Arc<PgWriter>) -> Result<(), PgSes
             if let Err(error) = scrub_and_record_failure(&writer, &waiting) {
                 tracing::warn!(%error, "erased rows are still in PostgreSQL's files; trying again");
             }
-            if let Ok(next) = load_requests(&writer) {
+            if let Ok(next) = load_table_rewrite_requests(&writer) {
                 waiting = next;
             }
         }
@@ -47,7 +47,7 @@ pub(super) fn start_background_scrub(writer: &Arc<PgWriter>) -> Result<(), PgSes
     Ok(())
 }
 
-pub(super) fn load_requests(writer: &Arc<PgWriter>) -> Result<Vec<ScrubRequest>, PostgresError> {
+pub(super) fn load_table_rewrite_requests(writer: &Arc<PgWriter>) -> Result<Vec<ScrubRequest>, PostgresError> {
     PagedRows::scan_forward(&PgTables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
 }
 
@@ -65,7 +65,7 @@ fn scrub_requested_tables(writer: &PgWriter, requests: &[ScrubRequest]) -> Resul
         return Ok(());
     }
 
-    let by_family = group_by_known_family(requests);
+    let by_family = group_requests_by_known_table(requests);
     let connection = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?;
     let unfinished =
         connection.run_job_with_timeout(TIMEOUT, move |session| rewrite_tables_and_recycle_wal(session, &by_family))?;
@@ -87,7 +87,7 @@ fn scrub_requested_tables(writer: &PgWriter, requests: &[ScrubRequest]) -> Resul
 }
 
 /// Groups the requests' keys by table. The names go into SQL text, so only those of known tables are used.
-fn group_by_known_family(requests: &[ScrubRequest]) -> BTreeMap<&'static str, Vec<Vec<u8>>> {
+fn group_requests_by_known_table(requests: &[ScrubRequest]) -> BTreeMap<&'static str, Vec<Vec<u8>>> {
     let mut by_family: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (key, family) in requests {
         let mut known = Cf::ALL.iter().map(|cf| cf.name()).chain(KEY_SLOTS).chain([FILES]);

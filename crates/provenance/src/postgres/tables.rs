@@ -46,15 +46,20 @@ impl PgTables {
 
     /// The values of several keys, from one snapshot and in one round trip.
     pub(crate) fn get_many(&self, family: &str, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, PostgresError> {
-        self.select_many("value", family, keys)
+        self.select_column_for_keys("value", family, keys)
     }
 
     /// Which of several keys there are, in one round trip.
     pub(crate) fn contains_many(&self, family: &str, keys: &[&[u8]]) -> Result<Vec<bool>, PostgresError> {
-        Ok(self.select_many("key", family, keys)?.iter().map(Option::is_some).collect())
+        Ok(self.select_column_for_keys("key", family, keys)?.iter().map(Option::is_some).collect())
     }
 
-    fn select_many(&self, column: &str, family: &str, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, PostgresError> {
+    fn select_column_for_keys(
+        &self,
+        column: &str,
+        family: &str,
+        keys: &[&[u8]],
+    ) -> Result<Vec<Option<Vec<u8>>>, PostgresError> {
         let sql = format!("SELECT key, {column} FROM rows_{family} WHERE key = ANY ($1)");
         let wanted: Vec<Vec<u8>> = keys.iter().map(|key| key.to_vec()).collect();
         let found: BTreeMap<Vec<u8>, Vec<u8>> = self.read_with_retry(move |session| {

@@ -152,7 +152,7 @@ impl PgWriter {
         self.prefetched.invalidate_and_commit(writes, |writes| {
             let outcome = connection.run_job_with_timeout(timeout, move |session| {
                 writes.execute_in_transaction(session, epoch, synchronous_commit)?;
-                if is_replicated { ensure_still_durable(session, single_server) } else { Ok(()) }
+                if is_replicated { check_fsync_and_replication_enabled(session, single_server) } else { Ok(()) }
             });
             outcome.map_err(|error| self.abandon_lease_unless_harmless(error))
         })
@@ -209,7 +209,7 @@ fn lock_and_raise_epoch(
     Ok(connection.run_job_with_timeout(WRITE_TIMEOUT, move |session| {
         let epoch =
             session.execute_and_commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
-        ensure_still_durable(session, single_server).map(|()| Some(epoch))
+        check_fsync_and_replication_enabled(session, single_server).map(|()| Some(epoch))
     })?)
 }
 
@@ -256,7 +256,7 @@ fn derive_lock_key(servers: &PgServers) -> i64 {
 }
 
 /// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.
-fn ensure_still_durable(session: &mut PgSession, single_server: bool) -> Result<(), PgSessionError> {
+fn check_fsync_and_replication_enabled(session: &mut PgSession, single_server: bool) -> Result<(), PgSessionError> {
     let sql =
         "SELECT current_setting('fsync') = 'on' AND ($1 OR trim(current_setting('synchronous_standby_names')) <> '')";
     // Discard the SQLSTATE, because this error does not mean that the commit was rolled back.

@@ -143,7 +143,7 @@ impl Queues {
     pub fn read_document(&self, queue: Queue, number: QueueNumber) -> Result<Option<PayloadReader>> {
         let document = self.load_encrypted_document(&queue.document_key(number))?;
         let reader = document
-            .map(|(key, ciphertext)| self.objects.open_ciphertext(key, &queue.encryption_context(), ciphertext))
+            .map(|(key, ciphertext)| self.objects.open_decrypting_reader(key, &queue.encryption_context(), ciphertext))
             .transpose();
         self.keys.record_read_outcome(EncryptedItem::Document(queue, number), &reader);
         reader
@@ -217,14 +217,14 @@ impl Queues {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
         if ruling == HeldObjectDecision::Admit {
-            self.admit_object(&mut batch, object)?;
+            self.mark_object_admitted(&mut batch, object)?;
         }
         statements::enqueue_statements(&mut batch, vec![statement.to_vec()])?;
         batch.delete(Cf::Review, Key::from_number(number.0));
         batch.commit()
     }
 
-    fn admit_object(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
+    fn mark_object_admitted(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
         let record = record.ok_or(StoreError::Inconsistent { what: "review" })?;

@@ -73,8 +73,8 @@ impl PublishCanceller {
             }
 
             if is_cancelled {
-                // `cancel_leaf` hands back a leaf that belongs to no single publish, and so stays queued.
-                remaining.extend(self.cancel_leaf(batch, leaf));
+                // `cancel_or_keep_leaf` hands back a leaf that belongs to no single publish, and so stays queued.
+                remaining.extend(self.cancel_or_keep_leaf(batch, leaf));
             } else {
                 remaining.push(leaf);
             }
@@ -83,7 +83,7 @@ impl PublishCanceller {
     }
 
     /// Cancels a leaf of an invalid publish. Returns it if it belongs to no publish, and so stays queued.
-    fn cancel_leaf(&mut self, batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Option<PreparedLeaf> {
+    fn cancel_or_keep_leaf(&mut self, batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Option<PreparedLeaf> {
         if leaf.object.is_some() {
             // Keep the object in a row that the writer ignores, so that it can be published again.
             put_or_delete_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);

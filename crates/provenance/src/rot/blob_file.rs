@@ -21,7 +21,7 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
     let mut at = HEADER_BYTES;
     while at + RECORD_HEADER_BYTES <= bytes.len().saturating_sub(FOOTER_BYTES) {
         let Some(lengths) = bytes.get(at..at + RECORD_LENGTHS_BYTES) else { break };
-        if let Some(fix) = find_wrong_byte(bytes, at, lengths, at + RECORD_LENGTHS_BYTES) {
+        if let Some(fix) = find_checksum_mismatch_fix(bytes, at, lengths, at + RECORD_LENGTHS_BYTES) {
             fixes.push(fix);
             return fixes;
         }
@@ -30,7 +30,7 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
         else {
             break;
         };
-        fixes.extend(find_wrong_byte(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
+        fixes.extend(find_checksum_mismatch_fix(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
         at = data_at + data.len();
     }
 
@@ -50,10 +50,10 @@ fn find_footer_fix(bytes: &[u8], records_end: usize) -> Option<Fix> {
         return None;
     }
     let checksum_at = records_end + FOOTER_COVERED_BYTES;
-    find_wrong_byte(bytes, records_end, bytes.get(records_end..checksum_at)?, checksum_at)
+    find_checksum_mismatch_fix(bytes, records_end, bytes.get(records_end..checksum_at)?, checksum_at)
 }
 
-fn find_wrong_byte(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) -> Option<Fix> {
+fn find_checksum_mismatch_fix(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) -> Option<Fix> {
     let stored = read_u32_at(bytes, checksum_at)?;
     if masked_checksum(data) == stored {
         return None;

@@ -11,7 +11,7 @@ const MASK_DELTA: u32 = 0xa282_ead8;
 /// Effect of a byte at the end of the data on the checksum.
 static EFFECT: [u32; 256] = build_crc_table();
 /// The byte whose effect has this highest octet; there is exactly one.
-static BYTE_OF: [u8; 256] = build_inverse_table();
+static BYTE_OF: [u8; 256] = build_inverse_crc_table();
 
 /// Longest data in which one byte is looked for. A longer stretch of noise would too often look like one wrong byte: at
 /// this length once in 256 times.
@@ -96,7 +96,7 @@ const fn build_crc_table() -> [u32; 256] {
     table
 }
 
-const fn build_inverse_table() -> [u8; 256] {
+const fn build_inverse_crc_table() -> [u8; 256] {
     let effects = build_crc_table();
     let mut table = [0; 256];
     let mut byte = 0;

@@ -111,7 +111,7 @@ impl<'a> MigrationSide<'a> {
     pub(super) fn is_restored(&self) -> Result<bool> {
         match &self.keys_and_fences {
             Directories(paths) => Ok(paths.data_keys.join(RESTORED).exists()),
-            Tables(_, slots) => Ok(slots.are_restored()?),
+            Tables(_, slots) => Ok(slots.are_restored_from_backup()?),
         }
     }
 

@@ -8,7 +8,7 @@ use cresset_api::client::ClientError;
 use cresset_api::error::ErrorCode;
 use cresset_api::output::format_byte_size;
 use cresset_control::disk::types::DiskState;
-use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, describe_missing_attachments};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, describe_missing_attachments_and_remedy};
 use cresset_control::status::checks;
 use cresset_control::status::types::{PeerResponse, StatusResponse, WireVersions};
 use cresset_crypto::Verifier;
@@ -67,7 +67,7 @@ pub(super) fn suggest_wire_version_upgrade(status: &StatusResponse) -> Option<Fi
 }
 
 pub(super) fn check_attachments(status: &StatusResponse) -> Option<Finding> {
-    describe_missing_attachments(status.missing_attachments)
+    describe_missing_attachments_and_remedy(status.missing_attachments)
         .map(|(finding, remedy)| Finding::fail("attachments", finding, remedy))
 }
 
@@ -86,7 +86,7 @@ pub(super) fn check_data_keys(config: &Config, status: Option<&StatusResponse>) 
     let is_lost = is_embedded && matches!(kek.try_exists(), Ok(false));
     let lost = is_lost.then(|| format!("{} is missing: stored objects cannot be read", kek.display()));
 
-    match status.map(count_unreadable).and_then(unreadable::format_summary).or(lost) {
+    match status.map(count_unreadable).and_then(unreadable::describe_unreadable_counts).or(lost) {
         Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
         None => status.map(|_| Finding::ok(CHECK, "no stored object is known to be unreadable")),
     }

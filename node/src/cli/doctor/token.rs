@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, load_authentication_keys, load_tls_keys};
-use cresset_hub::log::log_keys::{find_signing_periods, names_for_period};
+use cresset_hub::log::log_keys::{find_signing_periods, key_names_for_period};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_protocol::log::manifest::LogManifest;
@@ -178,7 +178,7 @@ fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreErr
         log.keys.iter().position(|period| period.covers(now))
     });
     let Some(manifest) = manifest else { return Ok(()) };
-    let names = names_for_period(&manifest.value().origin, listed.unwrap_or(0))?;
+    let names = key_names_for_period(&manifest.value().origin, listed.unwrap_or(0))?;
     keys.p384(&names.p384)?;
     keys.ml_dsa_65(&names.ml_dsa_65).map(drop)
 }

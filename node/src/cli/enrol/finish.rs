@@ -15,7 +15,7 @@ use cresset_hub::text::format_utc_time;
 use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet};
 use cresset_token::KeyStore;
 
-use super::request::require_consortium;
+use super::request::load_required_consortium_id;
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::{key_stores, storage};
@@ -38,7 +38,7 @@ pub(crate) struct EnrolFinishArguments {
 /// certificate authority's online service (the desk). Works whether or not the hub is running.
 pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
     let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
-    require_consortium(&data_dir)?;
+    load_required_consortium_id(&data_dir)?;
 
     // Fetching needs the hub's keys. Keep them, so that the key device is opened only once.
     let (bundle, keys) = match &arguments.welcome {
@@ -46,7 +46,7 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
         None => {
             let keys = key_stores::open(config)?;
             let address = arguments.desk.as_deref().unwrap_or_default();
-            let bundle = fetch_welcome(config, &data_dir, &*keys, address)?;
+            let bundle = download_welcome_bundle(config, &data_dir, &*keys, address)?;
             (bundle, Some(keys))
         }
     };
@@ -81,7 +81,12 @@ fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-fn fetch_welcome(config: &Config, home: &DataDir, keys: &dyn KeyStore, address: &str) -> Result<Vec<u8>, NodeError> {
+fn download_welcome_bundle(
+    config: &Config,
+    home: &DataDir,
+    keys: &dyn KeyStore,
+    address: &str,
+) -> Result<Vec<u8>, NodeError> {
     let failed = |source| NodeError::Desk { address: address.to_owned(), source };
     let client = DeskClient::new(address, &config.hub.network).map_err(failed)?;
     let request = build_certificate_request(

@@ -99,7 +99,7 @@ pub(super) fn create_keys_and_enrolment_request(
         init::create_data_dir(config, &init::parse_or_load_consortium_id(text)?)?;
     }
     let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
-    let consortium = require_consortium(&data_dir)?;
+    let consortium = load_required_consortium_id(&data_dir)?;
 
     // Validate these arguments before creating any key. The domain must be usable in the name of the hub's first log.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
@@ -200,7 +200,7 @@ fn append_keys_to_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &
     Ok(())
 }
 
-pub(super) fn require_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
+pub(super) fn load_required_consortium_id(home: &DataDir) -> Result<ConsortiumId, NodeError> {
     home.load_consortium_id().map_err(|error| match error {
         DataDirError::Missing { .. } => NodeError::NotInitialised,
         error => error.into(),

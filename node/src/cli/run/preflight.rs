@@ -10,7 +10,7 @@ use crate::cli::error::NodeError;
 use crate::config::{Config, ConfigError};
 
 /// Reads the files that a start reads. It opens no token, binds no address and writes nothing, so it can run beside the hub.
-pub(in crate::cli) fn check_startable(config: &Config) -> Result<(), NodeError> {
+pub(in crate::cli) fn validate_startup_files(config: &Config) -> Result<(), NodeError> {
     for keys in std::iter::once(&config.hub.keys).chain(&config.hub.former_keys) {
         cresset_token::check_secret_outside(keys, &config.hub.data_dir)?;
     }

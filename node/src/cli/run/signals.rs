@@ -54,7 +54,7 @@ fn load_and_validate_config(file: &Path, current: &Config, domain: &str) -> Resu
     if needs_restart(current, &config) {
         return Err(NodeError::NeedsRestart);
     }
-    preflight::check_startable(&config)?;
+    preflight::validate_startup_files(&config)?;
 
     // A self-signed certificate stored in PostgreSQL needs no check, because nobody edits it.
     if storage::configure_postgres_if_selected(&config.hub)?.is_none() && uses_self_signed_certificate(&config) {

@@ -165,12 +165,14 @@ fn build_standby_control_server(
     stop: CancellationToken,
 ) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, NodeError> {
     let socket = control.as_fd().try_clone_to_owned().and_then(|socket| UnixListener::from_std(socket.into()));
-    let routes = Router::new().fallback(respond_as_standby).with_state(role);
+    let routes = Router::new().fallback(reject_request_on_standby).with_state(role);
     let server = axum::serve(socket.map_err(NodeError::Runtime)?, routes);
     Ok(server.with_graceful_shutdown(stop.cancelled_owned()).into_future())
 }
 
-async fn respond_as_standby(State(role): State<watch::Receiver<ProcessRole>>) -> (StatusCode, Json<ApiErrorBody>) {
+async fn reject_request_on_standby(
+    State(role): State<watch::Receiver<ProcessRole>>,
+) -> (StatusCode, Json<ApiErrorBody>) {
     let current = role.borrow().clone();
     let (reason, hint) = match &current {
         ProcessRole::Standby { fault: Some(fault) } => {

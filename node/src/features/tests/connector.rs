@@ -540,7 +540,7 @@ async fn what_was_on_hold_for_too_long_is_published_anew() {
     hold::cancel(&services.publisher, number).unwrap();
     let kept = if held.objects[0].0.hyphenated() == uuid(1) { 2 } else { 1 };
     bench.alone.pass(4_000);
-    hold::release_due(&services.publisher).unwrap();
+    hold::release_due_held_publishes(&services.publisher).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(kept)].into());
 }
 

@@ -30,7 +30,7 @@ impl Hub {
         let share = PublicShare::Evidence(Box::new(share));
         if !self.has_evidence_leaf(environment, &share.to_bytes()) {
             let entry = build_public_entry(self.no, self.wall_clock(), &share, Binding([0; 32]), &mut self.random);
-            self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
+            self.run_writer_and_perform_actions(environment, WriterInstance::Node, |writer, context, actions| {
                 writer.append(context, vec![entry], true, None, actions);
             });
         }

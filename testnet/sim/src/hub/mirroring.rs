@@ -36,7 +36,7 @@ impl Hub {
             // Comparing the heads of all logs, and fetching the signed notes of those that differ.
             SimMessage::AskHeads(digest) => self.serve_heads(environment, from, &digest),
             SimMessage::Heads(answer) => self.continue_heads_comparison(environment, from, *answer),
-            SimMessage::AskNotes(wanted) => self.serve_notes(environment, from, &wanted),
+            SimMessage::AskNotes(wanted) => self.send_requested_signed_checkpoints(environment, from, &wanted),
             SimMessage::Notes(notes) => self.pass_notes_to_sync_engine(environment, from, &notes),
 
             // Finding the entry at which two histories of a log diverge. A malicious hub may refuse to help.
@@ -99,8 +99,8 @@ impl Hub {
     }
 
     /// Sends those of the wanted signed notes that this hub has.
-    fn serve_notes(&mut self, environment: &SimEnvironment, to: HubNo, wanted: &[WantedNote]) {
-        let notes = wanted.iter().filter_map(|wanted| self.find_wanted_note(environment, wanted)).collect();
+    fn send_requested_signed_checkpoints(&mut self, environment: &SimEnvironment, to: HubNo, wanted: &[WantedNote]) {
+        let notes = wanted.iter().filter_map(|wanted| self.find_requested_signed_head(environment, wanted)).collect();
         self.send_possibly_tampered_message(environment, to, SimMessage::Notes(notes));
     }
 
@@ -238,7 +238,11 @@ impl Hub {
 
         // A simulated mirror stores no leaves, only its position in the archive of all released ones.
         let archive = environment.read_archive(log);
-        let branch = archive.find_branch(previous.branch, first, commit.entries.iter().map(CheckedEntry::entry));
+        let branch = archive.find_branch_containing_entries(
+            previous.branch,
+            first,
+            commit.entries.iter().map(CheckedEntry::entry),
+        );
         let Some(branch) = branch else { return self.record_observation(HubObservation::Invented(log)) };
         drop(archive);
 
@@ -271,7 +275,7 @@ impl Hub {
         if commit.entries.iter().any(is_noteworthy) {
             let now = self.wall_clock();
             if let Some(node) = &mut self.node {
-                node.heartbeat.record_change(now);
+                node.heartbeat.record_peer_log_growth(now);
             }
         }
     }
@@ -314,7 +318,7 @@ impl Hub {
         StoredLogsView::new(environment, self.no, &self.disk)
     }
 
-    fn find_wanted_note(
+    fn find_requested_signed_head(
         &self,
         environment: &SimEnvironment,
         wanted: &WantedNote,
@@ -336,12 +340,12 @@ impl Hub {
     }
 
     fn claimed_size(&self) -> u64 {
-        let own = self.served_size();
+        let own = self.signed_own_log_size();
         self.liar.as_ref().map_or(own, |liar| liar.claimed_size(own))
     }
 
     /// Size of the own log that peers can get here.
-    fn served_size(&self) -> u64 {
+    fn signed_own_log_size(&self) -> u64 {
         self.newest_signed_head().map_or(0, |head| head.size.0)
     }
 
@@ -360,7 +364,7 @@ impl Hub {
             return;
         }
         let (branch, held) = if request.log == self.no {
-            (BranchNo::default(), self.served_size())
+            (BranchNo::default(), self.signed_own_log_size())
         } else {
             let mirror = self.disk.mirrors[request.log.index()];
             (mirror.branch, mirror.size)
@@ -396,7 +400,7 @@ impl Hub {
 
     fn notify_writers(&mut self, environment: &SimEnvironment, input: &WriterInput) {
         for instance in [WriterInstance::Node, WriterInstance::Twin] {
-            self.with_writer(environment, instance, |writer, context, actions| {
+            self.run_writer_and_perform_actions(environment, instance, |writer, context, actions| {
                 writer.handle_input(context, input.clone(), actions)
             });
         }

@@ -55,7 +55,7 @@ impl Hub {
     }
 
     /// Whether the start-up check needs responses from more hubs than the neighbours.
-    pub(crate) fn needs_all_peers(&self) -> bool {
+    pub(crate) fn startup_check_needs_all_peers(&self) -> bool {
         let waits = |node: &Node| node.writer.as_ref().is_none_or(|writer| !writer.is_signing_allowed());
         self.node.as_ref().is_some_and(|node| node.asks_everybody && waits(node))
     }
@@ -90,34 +90,34 @@ impl Hub {
         let heads = list_complete_mirror_heads(&self.disk.mirrors).filter(|head| engine.frozen_at(&head.log).is_none());
         let Some((entry, beat)) = node.heartbeat.begin_next_due_leaf(no, now, heads, &mut self.random) else { return };
 
-        self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
+        self.run_writer_and_perform_actions(environment, WriterInstance::Node, |writer, context, actions| {
             writer.append(context, vec![entry], false, Some(beat), actions);
         });
     }
 
     pub(super) fn tick_writer(&mut self, environment: &SimEnvironment, boot: BootNumber) {
-        self.with_writer_of_boot(environment, boot, |writer, context, actions| {
+        self.run_writer_matching_boot_number(environment, boot, |writer, context, actions| {
             writer.handle_input(context, WriterInput::Tick, actions)
         });
     }
 
     /// Overrides the start-up check, as two operators can.
     pub(super) fn override_startup_check(&mut self, environment: &SimEnvironment) {
-        self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
+        self.run_writer_and_perform_actions(environment, WriterInstance::Node, |writer, context, actions| {
             writer.handle_input(context, WriterInput::Override, actions)
         });
     }
 
-    pub(super) fn handle_disk_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
-        self.with_writer_of_boot(environment, boot, LogWriter::complete_disk_write);
+    pub(super) fn complete_writer_disk_write(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.run_writer_matching_boot_number(environment, boot, LogWriter::complete_disk_write);
     }
 
-    pub(super) fn handle_token_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
-        self.with_writer_of_boot(environment, boot, LogWriter::complete_signature);
+    pub(super) fn complete_writer_signature(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.run_writer_matching_boot_number(environment, boot, LogWriter::complete_signature);
     }
 
     /// Runs `work` on a writer, then performs the actions that it requested.
-    pub(super) fn with_writer(
+    pub(super) fn run_writer_and_perform_actions(
         &mut self,
         environment: &SimEnvironment,
         instance: WriterInstance,
@@ -195,7 +195,7 @@ impl Hub {
         }
     }
 
-    fn with_writer_of_boot(
+    fn run_writer_matching_boot_number(
         &mut self,
         environment: &SimEnvironment,
         boot: BootNumber,
@@ -208,7 +208,7 @@ impl Hub {
             .into_iter()
             .find(|instance| runs(self.writer_slot_mut(*instance)));
         if let Some(instance) = instance {
-            self.with_writer(environment, instance, work);
+            self.run_writer_and_perform_actions(environment, instance, work);
         }
     }
 
@@ -363,7 +363,7 @@ impl Hub {
         let checkpoint = &recovery.head.checkpoint;
         let signed = Head { size: checkpoint.size, root: checkpoint.root };
         self.disk.own.apply_unsynced_change(|own| {
-            requeue_unsigned(own, &recovered_leaves);
+            requeue_unrecovered_unsigned_leaves(own, &recovered_leaves);
             own.frontier = recovery.frontier;
             own.signed = Some(signed);
             own.pending = None;
@@ -381,7 +381,7 @@ fn list_complete_mirror_heads(mirrors: &[Mirror]) -> impl Iterator<Item = LogHea
 }
 
 /// Rebuilds the queue from the unsigned leaves that are not among `recovered_leaves`.
-fn requeue_unsigned(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
+fn requeue_unrecovered_unsigned_leaves(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
     let appends: Vec<QueuedLeaves> = list_unsigned_appends(own).collect();
     own.queue.clear();
 

@@ -21,8 +21,8 @@ const WRITTEN_BYTES: &str = "cresset_store_written_bytes_total";
 
 pub(super) fn compare_edit_costs_by_size(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<Figure>> {
     publish_and_measure_traffic(pair, events::build_event(UNRELATED, 1, None))?;
-    let small = measure_operations(pair, SMALL, SMALL_ATTRIBUTES)?;
-    let large = measure_operations(pair, LARGE, attributes)?;
+    let small = benchmark_event_edits_and_searches(pair, SMALL, SMALL_ATTRIBUTES)?;
+    let large = benchmark_event_edits_and_searches(pair, LARGE, attributes)?;
     let compared =
         large.into_iter().zip(small).map(|(large, small)| large.with_reference(small.value, "with 50 attributes"));
     let mut figures = Vec::from_iter(compared);
@@ -42,12 +42,12 @@ pub(super) fn compare_edit_costs_by_size(pair: &mut HubPair<'_>, attributes: usi
 fn publish_and_measure_traffic(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
     let sent_before = pair.read_transferred_kb()?;
     pair.publish_and_await_delivery(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push_event(event)))?;
-    pair.wait_for_extracts()?;
+    pair.wait_for_empty_extraction_backlog()?;
     Ok(pair.read_transferred_kb()? - sent_before)
 }
 
 /// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
-fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
+fn benchmark_event_edits_and_searches(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
     publish_and_measure_traffic(pair, events::build_event(event, attributes, None))?;
 
     // Edits go into a draft at the publisher, which must not slow down other searches.
@@ -56,7 +56,7 @@ fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -
     let unrelated_ms =
         measure_median_ms(|_| pair.check_value_is_found(PUBLISHER, &events::first_attribute_value(UNRELATED)))?;
     pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
-    pair.wait_for_extracts()?;
+    pair.wait_for_empty_extraction_backlog()?;
 
     let (sent_kb, stored_kb) = measure_version_cost(pair, event, attributes + 1 + ROUNDS)?;
     let (search_ms, sighting_ms) = time_searches_and_sightings(pair, event, attributes)?;
@@ -91,7 +91,7 @@ fn measure_version_cost(pair: &mut HubPair<'_>, event: usize, next_attribute: us
         let stored_before = pair.read_metric(RECIPIENT, WRITTEN_BYTES)?;
 
         pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
-        pair.wait_for_extracts()?;
+        pair.wait_for_empty_extraction_backlog()?;
         sent.push(pair.read_transferred_kb()? - sent_before);
         stored.push((pair.read_metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
     }

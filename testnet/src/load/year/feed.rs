@@ -117,7 +117,7 @@ fn publish_and_measure_edition(pair: &mut HubPair<'_>, values: usize, number: us
     let options = ["--feed", "domains", "--label", "green", "--pap", "green"];
     let sent_before = pair.read_transferred_kb()?;
     let ms = time_ms(|| pair.publish_and_await_delivery(1, |_| publisher.publish(&file, &options)))?;
-    pair.wait_for_extracts()?;
+    pair.wait_for_empty_extraction_backlog()?;
     Ok((ms, pair.read_transferred_kb()? - sent_before))
 }
 

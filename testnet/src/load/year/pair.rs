@@ -90,10 +90,10 @@ impl<'a> HubPair<'a> {
     }
 
     /// Waits until both hubs have stored their extracts, which are part of an object's cost.
-    pub(super) fn wait_for_extracts(&mut self) -> Result<()> {
+    pub(super) fn wait_for_empty_extraction_backlog(&mut self) -> Result<()> {
         for hub in [PUBLISHER, RECIPIENT] {
             self.network.wait_for(hub, "the extracts", DEADLINE, |hub| {
-                Ok((figures::read_extract_backlog(hub.site)?.unwrap_or(0) == 0).then_some(()))
+                Ok((figures::read_pending_extraction_count(hub.site)?.unwrap_or(0) == 0).then_some(()))
             })?;
         }
         Ok(())
@@ -119,7 +119,7 @@ impl<'a> HubPair<'a> {
 
     /// Megabytes in each data directory. A restart first empties the write-ahead log, whose size has a fixed maximum.
     pub(super) fn restart_and_measure_disk_mb(&mut self) -> Result<[f64; 2]> {
-        self.wait_for_extracts()?;
+        self.wait_for_empty_extraction_backlog()?;
         let mut sizes = [0.0; 2];
         for (hub, size) in sizes.iter_mut().enumerate() {
             self.time_restart(hub)?;

@@ -44,7 +44,7 @@ fn prepare_pollers(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Client>> 
     })?;
     let keys = constituents::register_constituents(pair.network.hub(RECIPIENT), count)?;
     let pollers = Vec::from_iter(keys.into_iter().map(|key| pair.clients[RECIPIENT].with_key(key)));
-    pair.wait_for_extracts()?;
+    pair.wait_for_empty_extraction_backlog()?;
     pair.time_restart(RECIPIENT)?;
     Ok(pollers)
 }

@@ -23,7 +23,7 @@ const EDITS: usize = 3;
 pub(super) fn fill_and_measure_overhead(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     let disk_before = pair.restart_and_measure_disk_mb()?;
     let cpu_before = [pair.read_cpu_ms(PUBLISHER)?, pair.read_cpu_ms(RECIPIENT)?];
-    let json_mb = fill_pool(pair, count)? as f64 / 1e6;
+    let json_mb = fill_hubs_with_events(pair, count)? as f64 / 1e6;
 
     let mut figures = vec![
         Figure::new("sent between the hubs", pair.read_transferred_kb()? / 1e3, " MB")
@@ -49,7 +49,7 @@ pub(super) fn fill_and_measure_overhead(pair: &mut HubPair<'_>, count: usize) ->
 }
 
 /// Delivers `count` events: a few reports, and the rest from machines. Returns the bytes of their JSON.
-fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
+fn fill_hubs_with_events(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
     let json_bytes = Cell::new(0);
     let count_bytes = |event: String| {
         json_bytes.set(json_bytes.get() + event.len());
@@ -65,7 +65,7 @@ fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
     let automated =
         events::publish_in_batches(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
     pair.publish_and_await_delivery(count - reports, |pair| pair.runtime.block_on(automated))?;
-    pair.wait_for_extracts()?;
+    pair.wait_for_empty_extraction_backlog()?;
     Ok(json_bytes.get())
 }
 

@@ -30,7 +30,7 @@ when { resource.originCountry == "EE" };
 pub(super) fn benchmark_situation_page(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     // Add the accounts that view the page, and let earlier work finish.
     let hub = pair.network.hub(RECIPIENT);
-    accounts::add_staff(hub)?;
+    accounts::create_console_staff_accounts(hub)?;
     pair.wait_until_idle(PUBLISHER)?;
 
     // Each time includes its cause: the restart, or adopting the policy.

@@ -41,7 +41,7 @@ pub(in crate::model) enum Operation {
 
 impl ObjectState {
     /// Models the first publish of an object. Returns `None` if its channel cannot send its format or labels.
-    pub(super) fn publish_first(object: Object, situation: &Situation) -> Option<(Self, Operation)> {
+    pub(super) fn create_by_first_publish(object: Object, situation: &Situation) -> Option<(Self, Operation)> {
         let is_possible = match (object.channel, object.format) {
             (Channel::Api, Format::Misp | Format::List) => object.first_label == FirstLabel::Green,
             (Channel::Command, Format::List) => object.first_label != FirstLabel::Mixed,
@@ -151,7 +151,7 @@ impl ObjectState {
     fn publish_edit_with_red_value(&mut self, situation: &Situation) -> Option<Operation> {
         some_if(self.object.format != Format::List && self.object.channel != Channel::Api)?;
         // A hub that loses or refuses this version cannot tell the new value from a raised one.
-        self.make_dependants_optional();
+        self.stop_requiring_quotes_and_reports();
         self.replace_last_value_and_publish(Label::Red, situation)
     }
 
@@ -181,7 +181,7 @@ impl ObjectState {
     fn set_current_version_and_holders(&mut self, version: Version, situation: &Situation) {
         // A report without the label of a comment leaves it out (`docs/guides/console.md`).
         if version.strictest_label_at(self.object.partner) < self.current.strictest_label_at(self.object.partner) {
-            self.make_texts_optional(Content::Comment);
+            self.stop_requiring_texts_of_kind(Content::Comment);
         }
 
         // LU is the recipient that is disturbed. The policy that it then adopts admits nothing above TLP:GREEN.
@@ -191,7 +191,7 @@ impl ObjectState {
             Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
             _ => Admission::Admitted,
         };
-        self.holders = self.find_holders(&version, situation, is_filtered);
+        self.holders = self.find_required_recipient_hubs(&version, situation, is_filtered);
 
         self.current = version;
         self.sent_at = situation.now;
@@ -199,7 +199,12 @@ impl ObjectState {
     }
 
     /// The hubs that must get a new version. `is_filtered` says that LU's stricter policy would not admit it.
-    fn find_holders(&self, version: &Version, situation: &Situation, is_filtered: bool) -> BTreeSet<Member> {
+    fn find_required_recipient_hubs(
+        &self,
+        version: &Version,
+        situation: &Situation,
+        is_filtered: bool,
+    ) -> BTreeSet<Member> {
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
             // Only a hub with an earlier version is sent what it has missed, and never TLP:RED.
@@ -274,7 +279,7 @@ impl ObjectState {
         some_if(self.object.channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
 
         if action != Action::RemoveValue {
-            self.make_dependants_optional();
+            self.stop_requiring_quotes_and_reports();
         }
         if self.can_correct_in_console(action) {
             self.set_current_version_and_holders(version.clone(), situation);
@@ -329,14 +334,14 @@ impl ObjectState {
     }
 
     /// After a restriction, texts about the object and reports on its values need not stay.
-    fn make_dependants_optional(&mut self) {
+    fn stop_requiring_quotes_and_reports(&mut self) {
         for text in self.texts.values_mut().filter(|text| text.quoted.is_some()) {
             text.holders.clear();
         }
         self.false_positives.values_mut().for_each(|report| *report = FalsePositive::Uncertain);
     }
 
-    fn make_texts_optional(&mut self, content: Content) {
+    fn stop_requiring_texts_of_kind(&mut self, content: Content) {
         for (_, text) in self.texts.iter_mut().filter(|(marker, _)| self.markers[marker].0 == content) {
             text.holders.clear();
         }
@@ -345,7 +350,7 @@ impl ObjectState {
     fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
         some_if(!self.holders.is_empty())?;
         self.is_withdrawn = true;
-        self.make_dependants_optional();
+        self.stop_requiring_quotes_and_reports();
         Some(Operation::Withdraw { class })
     }
 
@@ -356,7 +361,7 @@ impl ObjectState {
         version.values.remove(&value);
         self.set_current_version_and_holders(version, situation);
         self.erased.insert((Member::At, value));
-        self.make_dependants_optional();
+        self.stop_requiring_quotes_and_reports();
         Some(Operation::Erase(Member::At, value))
     }
 
@@ -371,7 +376,7 @@ impl ObjectState {
         let name = self.case_name?;
         some_if(situation.can_receive_from_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
         // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
-        self.make_texts_optional(Content::CaseEntry);
+        self.stop_requiring_texts_of_kind(Content::CaseEntry);
         Some(Operation::Erase(Member::At, name))
     }
 
@@ -424,7 +429,7 @@ impl ObjectState {
         let holders = if content == Content::Comment { [author].into() } else { [author, Member::At].into() };
         if content == Content::Comment {
             // An entry of the draft has one comment.
-            self.make_texts_optional(Content::Comment);
+            self.stop_requiring_texts_of_kind(Content::Comment);
         }
         let marker = self.register_new_marker(content, situation.now);
         self.texts.insert(marker, Text { quoted, label, written_at: situation.now, holders });

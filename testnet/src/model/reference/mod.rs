@@ -43,7 +43,7 @@ impl Model {
                 let operation = state.apply_action(action, &self.situation)?;
                 (state, operation)
             }
-            None if action == Action::Publish => ObjectState::publish_first(object, &self.situation)?,
+            None if action == Action::Publish => ObjectState::create_by_first_publish(object, &self.situation)?,
             None => return None,
         };
         self.objects.insert(object.number, state);

@@ -14,7 +14,7 @@ pub(in crate::model) enum Visibility {
 }
 
 impl Visibility {
-    fn from_promise(is_promised: bool) -> Self {
+    fn must_if_promised_else_may(is_promised: bool) -> Self {
         if is_promised { Self::Must } else { Self::May }
     }
 }
@@ -57,17 +57,18 @@ impl ObjectState {
     fn decide_value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         let mut visibility = self.decide_visibility_in_current_version(marker, reader, situation);
         if self.shared.values.contains(&marker) {
-            visibility = visibility.max(Visibility::from_promise(self.shared.holders.contains(&reader.member)));
+            visibility =
+                visibility.max(Visibility::must_if_promised_else_may(self.shared.holders.contains(&reader.member)));
         }
         if reader.finds_leftovers && self.may_show_quoted_or_deleted(marker, reader, situation) {
             visibility = visibility.max(Visibility::May);
         }
 
-        visibility.min(self.find_false_positive_ceiling(marker, reader, situation))
+        visibility.min(self.max_visibility_after_false_positive(marker, reader, situation))
     }
 
     /// The highest visibility that a false-positive report leaves a value. It affects only the partner's detection.
-    fn find_false_positive_ceiling(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+    fn max_visibility_after_false_positive(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         if !reader.is_for_detection || reader.member != self.object.partner {
             return Visibility::Must;
         }
@@ -104,7 +105,7 @@ impl ObjectState {
         if self.is_withdrawn || !self.current.allows(reader, value.label, situation.now) {
             return Visibility::MustNot;
         }
-        Visibility::from_promise(self.holders.contains(&reader.member))
+        Visibility::must_if_promised_else_may(self.holders.contains(&reader.member))
     }
 
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
@@ -128,6 +129,6 @@ impl ObjectState {
             return Visibility::May;
         }
 
-        Visibility::from_promise(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
+        Visibility::must_if_promised_else_may(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
     }
 }

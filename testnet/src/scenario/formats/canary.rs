@@ -17,7 +17,11 @@ const RETURN_FORMATS: [&str; 5] = ["json", "csv", "text", "suricata", "stix2"];
 /// Documents that are followed from the routes of the API's description.
 const VISITS_MAX: usize = 500;
 
-pub(super) fn check_no_leak(story: &StepReporter, network: &Network<'_>, uuids: &[String]) -> Result<()> {
+pub(super) fn check_canary_reaches_no_peer(
+    story: &StepReporter,
+    network: &Network<'_>,
+    uuids: &[String],
+) -> Result<()> {
     // Positive control: the search must find the canary at the publisher.
     let (at_publisher, _) = search_for_canary(network.hub(PUBLISHER), uuids)?;
     let shown = at_publisher.iter().filter(|place| place.starts_with("show ")).count();

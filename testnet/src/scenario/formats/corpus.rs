@@ -162,13 +162,13 @@ async fn verify_copy_and_classify_outcome(
         return Ok(outcome);
     }
 
-    let mut copy = fetch_copy(network, RECIPIENT, object).await?;
+    let mut copy = fetch_object_version_from_hub(network, RECIPIENT, object).await?;
     ensure!(
         copy["units"].as_array().map(Vec::len) == Some(object.released_unit_count()),
         "its units are not those released"
     );
     if outcome != EQUAL {
-        copy = fetch_copy(network, PUBLISHER, object).await?;
+        copy = fetch_object_version_from_hub(network, PUBLISHER, object).await?;
     }
 
     ensure!(matches_file(format, &copy["native"], path)?, "it comes out changed");
@@ -183,7 +183,7 @@ fn find_first_hold_reason(object: &Object) -> Result<Option<&'static str>> {
 }
 
 /// Fetches a hub's copy of `object`, waiting up to a minute for that version.
-async fn fetch_copy(network: &Network<'_>, hub: usize, object: &Object) -> Result<Value> {
+async fn fetch_object_version_from_hub(network: &Network<'_>, hub: usize, object: &Object) -> Result<Value> {
     let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
     ControlConnection::connect(network.hub(hub).site).await?.get(&target).await
 }

@@ -334,7 +334,7 @@ impl MatchingScenario<'_> {
 
         let ask = |question: &[&str]| audit::run_query(self.hubs.programs, &bundles, &self.hubs.id, question);
         let listed = ask(&["matches", "--json"])?;
-        check_listed_messages(&listed, query)?;
+        check_audit_lists_matching_messages(&listed, query)?;
 
         let mut values = self.indicators.iter().map(|indicator| indicator.plain.as_str()).chain([HELD, UNHELD, REASON]);
         ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
@@ -355,7 +355,7 @@ fn wait_if_midnight_is_near() -> Result<()> {
 }
 
 /// Checks that the auditor's list has `query` for both holders, and the later queries, answers and refusals.
-fn check_listed_messages(listed: &str, query: &Query) -> Result<()> {
+fn check_audit_lists_matching_messages(listed: &str, query: &Query) -> Result<()> {
     let queries = audit::extract_rows(listed, &["message", "asker", "holder", "size", "object"])?;
     for holder in ["LU", "EE"] {
         ensure!(queries.contains(&format!("query AT {holder} 1024 {}", query.id)), "unexpected output: {queries:?}");

@@ -34,10 +34,11 @@ impl RenewalScenario<'_> {
         // Keys are not copied: each is replaced by a new one on the new token. Clients publish before, during and
         // after that, and must see no interruption.
         let clients = Clients::start(runtime.handle(), site, "new-token", Box::new(|| 0));
-        wait_for_more_objects(&clients)?;
+        wait_for_more_acknowledged_publishes(&clients)?;
         self.rotate_until_old_token_is_free(network)?;
-        wait_for_more_objects(&clients)?;
-        let observations = check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)?;
+        wait_for_more_acknowledged_publishes(&clients)?;
+        let observations =
+            check_publishing_was_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)?;
 
         // The hub must now work with the new token alone.
         self.restart_with_config(network, &[&new_token], &replace_keys_section(&old_config, &keys)?)?;

@@ -40,7 +40,7 @@ pub(super) fn run_fork_recovery_rounds(
             let orphaned = fork_log(topology, network, round)?;
 
             // Move to a new log, after which those objects must reach every hub.
-            let recovery = fork_recovery::start_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
+            let recovery = fork_recovery::start_next_log_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
             wait_for_objects_everywhere(network, &orphaned)?;
 
             // The new log must itself survive a loss of data.

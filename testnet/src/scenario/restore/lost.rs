@@ -31,7 +31,7 @@ impl RestoreScenario<'_, '_, '_> {
         story.run_step("Ten minutes later, other hubs have a backup of the private openings", || {
             let objects = self.publish_test_events(victim)?;
             let leaves = self.network.hub(victim).fetch_status()?.size;
-            clock.skip_a_slot()?;
+            clock.advance_one_log_time_slot()?;
             self.network.wait_for(victim, "the opening backup", BACKUP_DEADLINE, |hub| {
                 let status = hub.fetch_status()?;
                 let done = status.backed_up;

@@ -70,10 +70,10 @@ pub(crate) fn run_restore_scenario(
 
     let parts: Vec<RestoreScenarioPart> = RestoreScenarioPart::OF_THREE_HUBS.into_iter().filter(wanted).collect();
     if !parts.is_empty() {
-        run_with_three_hubs(&story, &programs, &create(3)?, &parts, rounds, seed)?;
+        run_three_hub_recovery_tests(&story, &programs, &create(3)?, &parts, rounds, seed)?;
     }
     if wanted(&RestoreScenarioPart::TwoHubs) {
-        run_with_two_hubs(&story, &programs, &create(2)?, rounds, seed)?;
+        run_two_hub_recovery_tests(&story, &programs, &create(2)?, rounds, seed)?;
     }
     if wanted(&RestoreScenarioPart::OneHub) {
         alone::run_lone_hub_crashes(&story, &programs, &create(1)?, rounds)?;
@@ -86,7 +86,7 @@ pub(crate) fn run_restore_scenario(
 /// Tests disaster recovery on a new consortium of three hubs. Applies each failure in `parts`, such as a restored
 /// or deleted disk, `rounds` times; `seed` chooses the hubs that are hit. Then checks that no hub has signed two
 /// different versions of its log.
-fn run_with_three_hubs(
+fn run_three_hub_recovery_tests(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -106,7 +106,7 @@ fn run_with_three_hubs(
 
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     for part in parts {
-        run_part(&mut scenario, *part, rounds, &clock)?;
+        run_failure_and_recovery_rounds(&mut scenario, *part, rounds, &clock)?;
     }
 
     // A log must have one root hash for each size. The fork test comes afterwards, because it breaks that on purpose.
@@ -119,7 +119,7 @@ fn run_with_three_hubs(
 
 /// Applies one kind of failure `rounds` times to a running test network, and checks the recovery each time. Most
 /// kinds hit a random hub, and pass a title to print and the function that plays one round.
-fn run_part(
+fn run_failure_and_recovery_rounds(
     scenario: &mut RestoreScenario<'_, '_, '_>,
     part: RestoreScenarioPart,
     rounds: usize,
@@ -155,7 +155,7 @@ fn run_part(
     }
 }
 
-fn run_with_two_hubs(
+fn run_two_hub_recovery_tests(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,

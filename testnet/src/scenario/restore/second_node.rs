@@ -32,14 +32,14 @@ impl RestoreScenario<'_, '_, '_> {
         let topology = Topology { hubs: vec![site], ..self.topology.clone() };
         let began = Instant::now();
         let mut second = Network::start(self.programs, &topology, DaemonLifetime::Story)?;
-        wait_for_gate(&mut second, |gate| gate.contains(NOTICED))?;
+        wait_for_signing_state(&mut second, |gate| gate.contains(NOTICED))?;
         let time_to_notice = began.elapsed();
         published.objects.extend(self.publish_test_events(victim)?.objects);
 
         // Once the first node is dead, the second must begin to sign.
         self.network.kill_hub(victim)?;
         let began = Instant::now();
-        wait_for_gate(&mut second, |gate| gate == "open")?;
+        wait_for_signing_state(&mut second, |gate| gate == "open")?;
         let time_to_take_over = began.elapsed();
 
         // It publishes, and then disappears with its disk.
@@ -70,7 +70,7 @@ impl RestoreScenario<'_, '_, '_> {
     }
 }
 
-fn wait_for_gate(second: &mut Network<'_>, is_expected: impl Fn(&str) -> bool) -> Result<()> {
+fn wait_for_signing_state(second: &mut Network<'_>, is_expected: impl Fn(&str) -> bool) -> Result<()> {
     second.wait_for(0, "the second node to find its place", DEADLINE, |hub| {
         let gate = hub.fetch_status()?.gate;
         ensure!(is_expected(&gate), "unexpected output: {gate}");

@@ -78,12 +78,18 @@ impl RestrictionCase {
 }
 
 /// Restrictions that leave the hub connected to its peers.
-pub(super) fn connected_cases() -> Vec<RestrictionCase> {
-    [block_list_cases(), object_cases(), account_cases(), decision_cases()].concat()
+pub(super) fn build_non_isolating_restriction_cases() -> Vec<RestrictionCase> {
+    [
+        block_list_cases(),
+        build_object_restriction_cases(),
+        build_account_restriction_cases(),
+        build_operator_decision_cases(),
+    ]
+    .concat()
 }
 
 /// Restrictions that isolate the hub, so that only the journal can restore them.
-pub(super) fn isolating_cases() -> Vec<RestrictionCase> {
+pub(super) fn build_hub_isolating_restriction_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
         RestrictionCase::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
@@ -102,7 +108,7 @@ pub(super) fn suspension_cases() -> Vec<RestrictionCase> {
 }
 
 /// The cases of commands that withdraw, erase, hold or restrict objects.
-fn object_cases() -> Vec<RestrictionCase> {
+fn build_object_restriction_cases() -> Vec<RestrictionCase> {
     let logged = logged_object_cases().into_iter().map(|case| case.expect_to_survive(Everything));
     logged.chain(local_object_cases()).collect()
 }
@@ -152,7 +158,7 @@ fn local_object_cases() -> Vec<RestrictionCase> {
     ]
 }
 
-fn account_cases() -> Vec<RestrictionCase> {
+fn build_account_restriction_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("account disable $ID", Accepts("disabled")).with_account_id("disabled"),
         RestrictionCase::new("account remove $ID", Accepts("removed")).with_account_id("removed"),
@@ -194,7 +200,7 @@ fn block_list_cases() -> Vec<RestrictionCase> {
 /// decides, and a probe: another command, and text whose presence in its output shows the decision's effect. The
 /// setup creates the waiting item, and reads `$ID` from JSON output at the given path. A command that begins with
 /// `LU` runs at Luxembourg's hub.
-fn decision_cases() -> Vec<RestrictionCase> {
+fn build_operator_decision_cases() -> Vec<RestrictionCase> {
     vec![
         // Decline another hub's query about a value.
         RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))

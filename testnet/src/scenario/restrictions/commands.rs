@@ -37,7 +37,7 @@ struct CommandTable {
 }
 
 /// Fails if the program has a command that is not classified, or lacks one that is. Returns the number of commands.
-pub(super) fn check_all_classified<'c>(
+pub(super) fn check_all_commands_are_classified<'c>(
     programs: &Programs,
     cases: impl Iterator<Item = &'c RestrictionCase>,
 ) -> Result<usize> {

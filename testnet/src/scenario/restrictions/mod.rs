@@ -43,17 +43,18 @@ pub(crate) fn run_restrictions_scenario(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
 
     // A new command must not be forgotten, so first compare the cases with the program's commands.
-    let connected = cases::connected_cases();
+    let connected = cases::build_non_isolating_restriction_cases();
     let suspension = cases::suspension_cases();
-    let isolating = cases::isolating_cases();
-    let count = commands::check_all_classified(programs, connected.iter().chain(&suspension).chain(&isolating))?;
+    let isolating = cases::build_hub_isolating_restriction_cases();
+    let count =
+        commands::check_all_commands_are_classified(programs, connected.iter().chain(&suspension).chain(&isolating))?;
     println!("Restrictions: each of the {count} commands has a case, or restricts nothing.");
 
     // Start three hubs, with three officers to sign the member list. First test what leaves the hubs connected.
     let topology = &Topology::create_for_countries(directory, &["AT", "LU", "EE"], 3)?;
     let consortium = &founding::found_consortium(&story, programs, topology, None)?.consortium;
     let mut scenario = RestrictionsScenario::start(programs, topology, consortium)?;
-    run_connected_cases(&story, &mut scenario, &connected)?;
+    check_non_isolating_restrictions_survive(&story, &mut scenario, &connected)?;
     story.run_step("Audit the time after the last loss", || scenario.test_audit_after_loss(consortium))?;
 
     // These restrictions cut connections, so each gets a backup and a restore of its own.
@@ -73,7 +74,7 @@ pub(crate) fn run_restrictions_scenario(directory: &Path) -> Result<()> {
 }
 
 /// Applies the restrictions that leave the hub connected, and checks them after each extent of data loss.
-fn run_connected_cases(
+fn check_non_isolating_restrictions_survive(
     story: &StepReporter,
     scenario: &mut RestrictionsScenario<'_>,
     cases: &[RestrictionCase],

@@ -55,13 +55,13 @@ fn pull_until_copy_matches(servers: &MockMispServers, hub: &Client, uuid: &str, 
     let copy =
         poll_until_some(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
             servers.pull_from_hub(reader, hub)?;
-            Ok(reader.event(uuid).filter(|copy| has_only_remaining_texts(copy, removed_count)))
+            Ok(reader.event(uuid).filter(|copy| contains_exactly_the_unremoved_texts(copy, removed_count)))
         })?;
     ensure!(removed_count > 0 || copy["distribution"] == "1", "connected communities became {}", copy["distribution"]);
     Ok(())
 }
 
-fn has_only_remaining_texts(event: &Value, removed_count: usize) -> bool {
+fn contains_exactly_the_unremoved_texts(event: &Value, removed_count: usize) -> bool {
     let json = event.to_string();
     TEXTS.iter().enumerate().all(|(position, text)| json.contains(text) == (position >= removed_count))
 }

@@ -27,7 +27,7 @@ pub(super) fn test_emergency_controls(
 
     test_peer_block(topology, network, country)?;
     test_emergency_stop(topology, network)?;
-    check_orders_and_impact(network, country)?;
+    check_orders_and_impact_commands(network, country)?;
 
     story.print_text("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
     Ok(())
@@ -68,7 +68,7 @@ fn test_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Result
 }
 
 /// Checks that `orders` lists the operators' reasons, and that `impact` lists only what `country` was given.
-fn check_orders_and_impact(network: &mut Network<'_>, country: &str) -> Result<()> {
+fn check_orders_and_impact_commands(network: &mut Network<'_>, country: &str) -> Result<()> {
     let orders = network.hub(HERE).run_cli(&["orders"], &[0])?;
     let orders = String::from_utf8_lossy(&orders.stdout).into_owned();
     ensure!(

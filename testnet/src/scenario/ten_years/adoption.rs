@@ -37,8 +37,9 @@ pub(crate) fn run_old_consortium_scenario(directory: &Path, releases: Option<&Pa
     story.run_step("Portugal joins, and gets history", || {
         admit_portugal_and_await_history(&mut consortium, directory)
     })?;
-    story
-        .run_step("A new root, under which all certificates renew", || renew_under_new_root(&mut consortium, clock))?;
+    story.run_step("A new root, under which all certificates renew", || {
+        replace_root_and_renew_certificates(&mut consortium, clock)
+    })?;
     story.run_step("The audit, from the first leaf", || {
         advance_clock_and_await_audit(&story, &programs, &consortium, clock, directory)
     })?;
@@ -56,7 +57,7 @@ fn admit_portugal_and_await_history(consortium: &mut Consortium<'_>, directory: 
 }
 
 /// Replaces the root CA, lets every certificate renew, and checks that the hubs reconnect after a crash.
-fn renew_under_new_root(consortium: &mut Consortium<'_>, clock: &ShiftedClock) -> Result<()> {
+fn replace_root_and_renew_certificates(consortium: &mut Consortium<'_>, clock: &ShiftedClock) -> Result<()> {
     consortium.replace_root()?;
     let hubs = consortium.network.running_hubs();
 
@@ -75,7 +76,7 @@ fn advance_clock_and_await_audit(
     directory: &Path,
 ) -> Result<()> {
     let until = clock.now()?.cast_unsigned();
-    clock.skip_a_slot()?;
+    clock.advance_one_log_time_slot()?;
     let bundles = directory.join("new-bundles");
     let partner = directory.join(PARTNER_ROSTER);
     audit::export_bundles_until_witnessed(

@@ -37,7 +37,7 @@ pub(super) fn run_founding_ceremony(
 }
 
 /// Initialises the current tools in the directory of a key holder of an old release.
-pub(super) fn adopt_key_holder(
+pub(super) fn migrate_old_key_holder_directory(
     work: &Work<'_>,
     role: &'static str,
     directory: PathBuf,
@@ -52,7 +52,7 @@ pub(super) fn adopt_key_holder(
 }
 
 /// Signs a roster that names the issuing service, a carrier and the current ports of the first `count` hubs.
-pub(super) fn issue_adoption_roster(
+pub(super) fn issue_roster_for_unpacked_release(
     programs: &Programs,
     topology: &Topology,
     id: &str,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use cresset_test_support::ports;
 use serde_json::Value;
 
-use super::ceremony::{adopt_key_holder, issue_adoption_roster, run_founding_ceremony};
+use super::ceremony::{issue_roster_for_unpacked_release, migrate_old_key_holder_directory, run_founding_ceremony};
 use super::people::{Person, Work};
 use crate::founding::newest_roster_version;
 use crate::hub::Hub;
@@ -97,11 +97,13 @@ impl<'a> Consortium<'a> {
         // Issue the next member list (roster) for this run. The "desk" is the service that issues certificates.
         let desk_port = ports::reserve_free_port()?;
         let roster_version = newest_roster_version(topology)? + 1;
-        let roster = issue_adoption_roster(programs, topology, &id, roster_version, desk_port, count)?;
+        let roster = issue_roster_for_unpacked_release(programs, topology, &id, roster_version, desk_port, count)?;
 
         // Each key holder's old directory becomes a working directory of the current tools.
         let work = Work::new(programs, &topology.root)?;
-        let person = |role, directory: &str| adopt_key_holder(&work, role, topology.root.join(directory), &id, &roster);
+        let person = |role, directory: &str| {
+            migrate_old_key_holder_directory(&work, role, topology.root.join(directory), &id, &roster)
+        };
         let officer = |role: &'static str| person(role, role);
         let officers = [officer("officer-1")?, officer("officer-2")?, officer("officer-3")?];
         let issuing = person("issuing", "issuing-authority")?;
@@ -122,15 +124,15 @@ impl<'a> Consortium<'a> {
             desk: None,
             roster_version,
         };
-        consortium.start_adopted_members(count, &roster)?;
+        consortium.start_unpacked_hubs_and_issuer(count, &roster)?;
         Ok(consortium)
     }
 
     /// Starts the issuing service and the first `count` hubs with `roster`, and connects the officers.
-    fn start_adopted_members(&mut self, count: usize, roster: &Path) -> Result<()> {
+    fn start_unpacked_hubs_and_issuer(&mut self, count: usize, roster: &Path) -> Result<()> {
         self.start_issuing_service()?;
         for n in 0..count {
-            self.adopt_and_restart_hub(n, roster)?;
+            self.import_roster_and_restart_hub(n, roster)?;
         }
         self.network.wait_until_connected()?;
 
@@ -141,7 +143,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Gives an unpacked hub the new `roster`, and restarts it on this network.
-    fn adopt_and_restart_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
+    fn import_roster_and_restart_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
         self.network.start_stopped_hub(n)?;
         self.network.hub(n).import_roster(roster)?;
         self.network.stop_hub(n)?;

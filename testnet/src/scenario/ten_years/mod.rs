@@ -42,7 +42,7 @@ pub(crate) fn run_ten_year_scenario(directory: &Path) -> Result<()> {
 
     let mut timeline = Timeline { consortium, clock, day: 0, events: Vec::new() };
     simulate_ten_years(&story, &mut timeline)?;
-    story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut timeline))?;
+    story.run_step("Nothing is lost", || check_hubs_hold_all_events(&story, &mut timeline))?;
     story.run_step("The audit", || advance_clock_and_await_audit(&story, &programs, &timeline, directory))?;
 
     timeline.consortium.network.stop_all()
@@ -85,7 +85,7 @@ fn simulate_ten_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Resu
 }
 
 /// Checks that every hub has the events of all years that were meant for it.
-fn check_nothing_lost(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
+fn check_hubs_hold_all_events(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     timeline.wait_for_events()?;
     story.print_text(&format!(
         "On day {}, every hub has its share of all {} events.",
@@ -103,7 +103,7 @@ fn advance_clock_and_await_audit(
     directory: &Path,
 ) -> Result<()> {
     let until = timeline.clock.now()?.cast_unsigned();
-    timeline.clock.skip_a_slot()?;
+    timeline.clock.advance_one_log_time_slot()?;
     let Consortium { network, id, .. } = &timeline.consortium;
     audit::export_bundles_until_witnessed(programs, network, &directory.join("bundles"), id, until, None)?;
     story.print_text("WITNESSED.");

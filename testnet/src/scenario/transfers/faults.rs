@@ -81,7 +81,7 @@ impl TransfersScenario<'_> {
         for file in &deliveries.lost {
             self.bridge.deliver(file)?;
         }
-        self.wait_for_gaps(&BTreeSet::new())?;
+        self.wait_for_missing_file_numbers(&BTreeSet::new())?;
         self.north.network.wait_until_synchronised()?;
         self.deliver_and_compare_served_objects(&expected)
     }
@@ -99,11 +99,11 @@ impl TransfersScenario<'_> {
         ));
 
         // The late files close their gaps even in reverse order; those of the lost files remain.
-        self.wait_for_gaps(&(&lost_numbers | &late_numbers))?;
+        self.wait_for_missing_file_numbers(&(&lost_numbers | &late_numbers))?;
         for file in late.iter().chain(repeated).rev() {
             self.bridge.deliver(file)?;
         }
-        self.wait_for_gaps(&lost_numbers)?;
+        self.wait_for_missing_file_numbers(&lost_numbers)?;
         self.story.print_quoted(&self.north.hub(BRIDGE).run_text(&["transfer", "status"])?);
         Ok(())
     }
@@ -188,7 +188,7 @@ impl TransfersScenario<'_> {
 
             // Wait until the change is written, so that each gets a file of its own. Then deliver that file, or lose,
             // repeat or delay it.
-            item_count = self.wait_for_more_items(item_count)?;
+            item_count = self.wait_for_more_sent_items(item_count)?;
             self.deliver_with_fault(fault, &mut deliveries)?;
 
             // Crash the receiving bridge just after a delivery.
@@ -226,7 +226,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Waits until the bridge has sent more than `item_count` items, and returns the new count.
-    fn wait_for_more_items(&mut self, item_count: u64) -> Result<u64> {
+    fn wait_for_more_sent_items(&mut self, item_count: u64) -> Result<u64> {
         self.west.network.wait_for(BRIDGE, "the next file", DEADLINE, |hub| {
             let new_count = count_items_sent(hub)?;
             Ok((new_count > item_count).then_some(new_count))
@@ -257,7 +257,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Waits until the north's bridge has read all that was delivered, and misses exactly these files.
-    fn wait_for_gaps(&mut self, expected: &BTreeSet<u64>) -> Result<()> {
+    fn wait_for_missing_file_numbers(&mut self, expected: &BTreeSet<u64>) -> Result<()> {
         self.north.network.wait_for(BRIDGE, "the gaps", DEADLINE, |hub| {
             if !self.bridge.is_drained()? {
                 return Ok(None);

@@ -119,7 +119,7 @@ fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<
 fn test_match_leaves_old_hubs_unchanged(west: &mut Consortium<'_>, countries: &[&str], directory: &Path) -> Result<()> {
     let old_hubs = FIRST_OLD..countries.len();
     west.network.wait_until_synchronised()?;
-    let before = old_hubs.clone().map(|n| fetch_object_count_and_held(west.hub(n))).collect::<Result<Vec<_>>>()?;
+    let before = old_hubs.clone().map(|n| fetch_count_and_held_objects(west.hub(n))).collect::<Result<Vec<_>>>()?;
 
     matching::publish_matchable(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
     matching::refresh_offer(&mut west.network, BRIDGE, MEMBER)?;
@@ -127,13 +127,13 @@ fn test_match_leaves_old_hubs_unchanged(west: &mut Consortium<'_>, countries: &[
 
     west.network.wait_until_synchronised()?;
     for (n, before) in old_hubs.zip(before) {
-        let after = fetch_object_count_and_held(west.hub(n))?;
+        let after = fetch_count_and_held_objects(west.hub(n))?;
         ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
     }
     Ok(())
 }
 
 /// How many objects a hub has, and what it holds back; every release answers this.
-fn fetch_object_count_and_held(hub: Hub<'_>) -> Result<(u64, Value)> {
+fn fetch_count_and_held_objects(hub: Hub<'_>) -> Result<(u64, Value)> {
     Ok((hub.fetch_status()?.objects, hub.run_json(&["held"])?))
 }

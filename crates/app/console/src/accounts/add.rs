@@ -12,7 +12,9 @@ use cresset_policy::input::Sector;
 use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::present::{KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
+use super::present::{
+    KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, parse_key_days, render_new_api_key,
+};
 use super::{assets, rights};
 use crate::navigation;
 use crate::operations::derive_user_number;
@@ -51,12 +53,12 @@ pub(super) async fn handle_add_account(viewer: Viewer, Form { fields: mut form, 
     let assets = assets::parse_assets(&mut form);
 
     let user = derive_user_number(&viewer.account.id);
-    match try_account_change(&viewer, &mut form, move |admin| {
+    match apply_change_collecting_form_errors(&viewer, &mut form, move |admin| {
         add_account_with_assets(admin, user, request, email, assets)
     })
     .await?
     {
-        Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
+        Some(added) => render_new_api_key(&viewer, added, client_kind == ClientKind::Person),
         None => render_form(&viewer, form),
     }
 }

@@ -19,12 +19,15 @@ pub(super) fn parse_assets(form: &mut FormFields) -> AssetLists {
 }
 
 /// Says what each product matches among the advisories that the viewer may see.
-pub(super) async fn preview_products(viewer: &Viewer, products: Vec<String>) -> Result<Vec<ProductPreview>, PageError> {
+pub(super) async fn preview_product_advisory_matches(
+    viewer: &Viewer,
+    products: Vec<String>,
+) -> Result<Vec<ProductPreview>, PageError> {
     if products.is_empty() {
         return Ok(Vec::new());
     }
     let concerns = ConcernService::new(viewer.context());
-    viewer.read(move |reader| Ok(concerns.preview_products(reader, &products)?)).await
+    viewer.read(move |reader| Ok(concerns.preview_product_matches(reader, &products)?)).await
 }
 
 pub(super) fn parse_email(form: &mut FormFields) -> Option<String> {

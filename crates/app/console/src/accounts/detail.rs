@@ -16,7 +16,10 @@ use cresset_protocol::ids::GroupId;
 use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::present::{AccountRow, KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
+use super::present::{
+    AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, parse_key_days,
+    render_new_api_key,
+};
 use super::{assets, rights};
 use crate::navigation;
 use crate::operations::derive_user_number;
@@ -45,7 +48,7 @@ pub(super) async fn show_account(viewer: Viewer, Path(id): Path<String>, query: 
     let account = find_account_as_operator(&viewer, &id)?;
     // The check opens advisories, so it runs only on request.
     let checked = if query.has("products", "yes") { account.assets.as_deref() } else { None };
-    let previews = assets::preview_products(&viewer, AssetLists::from_assets(checked).products).await?;
+    let previews = assets::preview_product_advisory_matches(&viewer, AssetLists::from_assets(checked).products).await?;
     render_account(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
 }
 
@@ -83,7 +86,7 @@ async fn change_account_and_respond(viewer: &Viewer, id: &str, mut form: FormFie
     if let Some(changed) = apply_account_action(viewer, &target, &action, &mut form).await?
         && changed.key.is_some()
     {
-        return show_key(viewer, changed, false);
+        return render_new_api_key(viewer, changed, false);
     }
     if !form.is_valid() {
         return render_account(viewer, target, form, false, Vec::new());
@@ -106,7 +109,7 @@ async fn apply_account_action(
     match action {
         "assets" => {
             let request = parse_asset_request(target, form);
-            try_account_change(viewer, form, move |admin| admin.change_assets(user, &request)).await?;
+            apply_change_collecting_form_errors(viewer, form, move |admin| admin.change_assets(user, &request)).await?;
             Ok(None)
         }
         "rights" => {
@@ -115,7 +118,10 @@ async fn apply_account_action(
         }
         _ => {
             let request = parse_account_request(target, action, form)?;
-            try_account_change(viewer, form, move |admin| admin.apply_and_log_account_change(user, request)).await
+            apply_change_collecting_form_errors(viewer, form, move |admin| {
+                admin.apply_and_log_account_change(user, request)
+            })
+            .await
         }
     }
 }
@@ -145,7 +151,7 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
         "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
         "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
         _ => {
-            if let Some(reason) = rights::find_refusal_reason(operator, account) {
+            if let Some(reason) = rights::explain_why_account_is_unmanageable(operator, account) {
                 return Err(PageError::forbidden(reason));
             }
             let is_allowed = action != "key" || rights::may_issue_api_key(operator, account);
@@ -248,7 +254,7 @@ fn render_account(
         form: append_stored_values(submitted, &account),
 
         // Why this operator may not edit the account, if so, and what they may do with it.
-        obstacle: rights::find_refusal_reason(operator, &account),
+        obstacle: rights::explain_why_account_is_unmanageable(operator, &account),
         may_give_key: rights::may_issue_api_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),
         rights: rights::list_grantable_rights(operator, account.kind),

@@ -16,8 +16,8 @@ use zeroize::Zeroizing;
 
 use super::assets;
 use super::cache::OperatorCache;
-use super::present::{KEY_DAYS_DEFAULT, parse_key_days, try_account_change};
-use super::rights::find_refusal_reason;
+use super::present::{KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, parse_key_days};
+use super::rights::explain_why_account_is_unmanageable;
 use crate::navigation;
 use crate::operations::derive_user_number;
 
@@ -99,13 +99,13 @@ async fn stage_and_preview_import(
         let report = dry_run_and_authorise_import(admin, &accounts, &operator, &file, &options)?;
         Ok((report, file, options))
     };
-    let Some((mut report, file, options)) = try_account_change(viewer, &mut form, check).await? else {
+    let Some((mut report, file, options)) = apply_change_collecting_form_errors(viewer, &mut form, check).await? else {
         return render_form(pending, viewer, form, None);
     };
 
     // A file may hold many accounts, so the page lists only the first ones.
     report.accounts.truncate(LISTED_MAX);
-    let previews = assets::preview_products(viewer, std::mem::take(&mut report.products)).await?;
+    let previews = assets::preview_product_advisory_matches(viewer, std::mem::take(&mut report.products)).await?;
 
     // Keep the file in memory. The page gets a ticket, with which the operator confirms this very file without
     // uploading it again.
@@ -167,7 +167,7 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
         Ok(format!("/accounts/import?created={}&updated={}", report.created, report.updated))
     };
 
-    match try_account_change(viewer, &mut form, apply).await? {
+    match apply_change_collecting_form_errors(viewer, &mut form, apply).await? {
         Some(result_path) => Ok(Redirect::to(&result_path).into_response()),
         None => render_form(pending, viewer, form, None),
     }
@@ -188,7 +188,7 @@ fn dry_run_and_authorise_import(
     for row in &report.accounts {
         if let Some(id) = row.id.as_deref().and_then(AccountId::parse)
             && let Some(account) = index.get(&id)
-            && let Some(reason) = find_refusal_reason(operator, account)
+            && let Some(reason) = explain_why_account_is_unmanageable(operator, account)
         {
             return Err(AccountError::Invalid(format!("line {}: {reason}", row.line)));
         }

@@ -41,7 +41,7 @@ impl AccountRow {
     pub(super) fn new(account: &Account, now: u64) -> Self {
         // An account can have several keys during a rotation. The one that lasts longest decides.
         let key_expires = account.keys.iter().map(|key| key.expires).max();
-        let (tone, state) = describe_state(account, key_expires, now);
+        let (tone, state) = choose_account_status_badge(account, key_expires, now);
 
         Self {
             id: account.id.to_string(),
@@ -62,7 +62,11 @@ impl AccountRow {
 }
 
 /// Returns the colour and text of an account's status badge.
-fn describe_state(account: &Account, key_expires: Option<UnixSeconds>, now: u64) -> (StatusTone, &'static str) {
+fn choose_account_status_badge(
+    account: &Account,
+    key_expires: Option<UnixSeconds>,
+    now: u64,
+) -> (StatusTone, &'static str) {
     let seconds_left = key_expires.map(|time| time.0.saturating_sub(now));
     match seconds_left {
         _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
@@ -103,7 +107,7 @@ pub(super) fn new_account_admin(viewer: &Viewer) -> AccountAdmin {
 }
 
 /// Runs a change on a blocking thread. On invalid input, adds the error to the form and returns `None`.
-pub(super) async fn try_account_change<T: Send + 'static>(
+pub(super) async fn apply_change_collecting_form_errors<T: Send + 'static>(
     viewer: &Viewer,
     form: &mut FormFields,
     change: impl FnOnce(&AccountAdmin) -> Result<T, AccountError> + Send + 'static,
@@ -136,7 +140,7 @@ pub(super) fn list_group_options(viewer: &Viewer) -> Vec<(String, String)> {
 }
 
 /// Renders a new API key. No other page ever shows the key.
-pub(super) fn show_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
+pub(super) fn render_new_api_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
     let page = viewer.new_page(navigation::ACCOUNTS, format!("API key of {}", account.name));
     render(&KeyPage { page, id: account.id, key, is_person })

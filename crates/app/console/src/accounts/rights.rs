@@ -11,7 +11,7 @@ use cresset_ui::{FormFields, PageError};
 
 /// Returns why the operator cannot add, enable or change the account, if there is a reason. Staff see TLP:AMBER and every sharing
 /// group, so they may always grant access to both.
-pub(super) fn find_refusal_reason(operator: &Account, account: &Account) -> Option<&'static str> {
+pub(super) fn explain_why_account_is_unmanageable(operator: &Account, account: &Account) -> Option<&'static str> {
     if account.publishes {
         Some("An account that can publish can also approve releases, so it is managed only on the command line.")
     } else if account.officer {
@@ -29,7 +29,7 @@ pub(super) fn find_refusal_reason(operator: &Account, account: &Account) -> Opti
 
 /// Whether the operator may create an API key for the account. Never for a person: the operator could impersonate that colleague.
 pub(super) fn may_issue_api_key(operator: &Account, account: &Account) -> bool {
-    find_refusal_reason(operator, account).is_none() && account.kind != ClientKind::Person
+    explain_why_account_is_unmanageable(operator, account).is_none() && account.kind != ClientKind::Person
 }
 
 /// A compromised account must be disabled quickly, so an operator may disable any account except their own and auditors'.

@@ -8,7 +8,7 @@ use cresset_alerts::{AlertAuthor, AlertEntry, AlertError, AlertForm, AlertServic
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 
 use super::forms::{
-    self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings, split_field,
+    self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings, split_form_field_into_words,
 };
 use super::present::ShowAlert;
 use crate::navigation;
@@ -65,10 +65,10 @@ fn read_alert_form(fields: &FormFields) -> AlertForm {
         kind: text("kind"),
         label: text("label"),
         sectors: fields.get_all("sectors"),
-        countries: split_field(fields, "countries"),
+        countries: split_form_field_into_words(fields, "countries"),
         aware_at: text("aware_at"),
         acknowledge_by: text("acknowledge_by"),
-        related: split_field(fields, "related"),
+        related: split_form_field_into_words(fields, "related"),
         exercise: fields.has("exercise", "yes"),
         to: fields.get_all("to"),
         groups: fields.get_all("groups"),
@@ -107,8 +107,8 @@ fn read_update_form(fields: &FormFields) -> UpdateForm {
         description: read_text_area(fields, "description"),
         severity: fields.text("severity").to_owned(),
         sectors: fields.get_all("sectors"),
-        countries: split_field(fields, "countries"),
-        related: split_field(fields, "related"),
+        countries: split_form_field_into_words(fields, "countries"),
+        related: split_form_field_into_words(fields, "related"),
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     }

@@ -45,7 +45,7 @@ pub(super) async fn show_alert(
         let page = viewer.new_page(navigation::ALERTS, entry.title());
         return render(&DetailPage { page, entry, detail: None, map: None, related: Vec::new(), attached: Vec::new() });
     }
-    render_opened_alert(alerts, files, &viewer, &entry.id).await
+    render_alert_including_tlp_red(alerts, files, &viewer, &entry.id).await
 }
 
 /// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
@@ -56,7 +56,7 @@ pub(super) async fn open_red_alert(
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    render_opened_alert(alerts, files, &viewer, &id).await
+    render_alert_including_tlp_red(alerts, files, &viewer, &id).await
 }
 
 pub(super) async fn acknowledge_alert(
@@ -75,7 +75,7 @@ pub(super) async fn acknowledge_alert(
 }
 
 /// Renders an alert in full, even if it is TLP:RED, with its related objects, attachments and map.
-async fn render_opened_alert(
+async fn render_alert_including_tlp_red(
     alerts: Arc<AlertService>,
     files: AttachmentsExtension,
     viewer: &Viewer,

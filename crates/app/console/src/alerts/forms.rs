@@ -71,7 +71,7 @@ pub(super) fn to_page_error(error: AlertError) -> PageError {
 }
 
 /// Splits a field at commas, semicolons and whitespace.
-pub(super) fn split_field(form: &FormFields, name: &str) -> Vec<String> {
+pub(super) fn split_form_field_into_words(form: &FormFields, name: &str) -> Vec<String> {
     let separators = [',', ';', ' ', '\n', '\r', '\t'];
     form.text(name).split(separators).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }

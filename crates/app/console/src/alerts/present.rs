@@ -142,7 +142,7 @@ pub(crate) fn find_object_path_and_title(
 
 /// After private matching, another hub may send a request that discloses the matched value. Finds this hub's objects that contain
 /// that value; `None` for any other message.
-pub(crate) fn find_local_matches(
+pub(crate) fn find_objects_with_disclosed_value(
     context: &GatewayContext,
     reader: &Reader<'_>,
     message: &MessageEntry,

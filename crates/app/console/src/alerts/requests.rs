@@ -155,7 +155,7 @@ impl ThreadPage {
             Some(about) => present::find_object_path_and_title(reader, about)?,
             None => None,
         };
-        let holding = present::find_local_matches(context, reader, &first)?;
+        let holding = present::find_objects_with_disclosed_value(context, reader, &first)?;
 
         page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
         Ok(Self { page, first, messages, subject, holding, form })

@@ -42,13 +42,13 @@ impl NotesCard {
             list: list.unwrap_or(NoteList { notes: Vec::new(), more: false }),
             has_closed_red: has_red_notes(reader, &id)?,
             takes_notes: viewer.may_make_changes() && is_content && object.grant().kind() == ObjectKind::Intelligence,
-            is_correctable: viewer.may_make_changes() && is_correctable(hub, object),
+            is_correctable: viewer.may_make_changes() && can_editor_create_next_version(hub, object),
         })
     }
 }
 
 /// Whether the editor can make the next version of an object, which replaces all of it.
-pub(crate) fn is_correctable(hub: &HubInfo, object: &AuthorisedView) -> bool {
+pub(crate) fn can_editor_create_next_version(hub: &HubInfo, object: &AuthorisedView) -> bool {
     let handle = object.handle();
     handle.origin == hub.id()
         && handle.media_type() == Some(MISP_MEDIA_TYPE)

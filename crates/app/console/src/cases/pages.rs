@@ -64,34 +64,34 @@ pub(super) async fn show_cases(State(alerts): Alerts, viewer: Viewer, query: For
 }
 
 pub(super) async fn show_case(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    read_and_render(alerts, viewer, &id, RedContent::Closed, render_case).await
+    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Closed, render_case).await
 }
 
-pub(super) async fn show_case_with_red(
+pub(super) async fn show_case_including_tlp_red(
     State(alerts): Alerts,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    read_and_render(alerts, viewer, &id, RedContent::Opened, render_case).await
+    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Opened, render_case).await
 }
 
 pub(super) async fn show_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    read_and_render(alerts, viewer, &id, RedContent::Closed, render_notes).await
+    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Closed, render_notes).await
 }
 
-pub(super) async fn show_notes_with_red(
+pub(super) async fn show_notes_including_tlp_red(
     State(alerts): Alerts,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    read_and_render(alerts, viewer, &id, RedContent::Opened, render_notes).await
+    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Opened, render_notes).await
 }
 
 type Draw = fn(&AlertService, &Viewer, &Reader<'_>, &ObjectUuid, RedContent) -> PageResult;
 
-async fn read_and_render(
+async fn render_page_padding_error_latency(
     alerts: Arc<AlertService>,
     viewer: Viewer,
     id: &str,
@@ -126,7 +126,7 @@ fn render_case(
     }
 
     // Read the case, leaving out TLP:RED content unless the viewer has asked for it.
-    let detail = alerts.read_case(&red.select_reader(reader), id)?;
+    let detail = alerts.read_case(&red.enable_tlp_red_if_opened(reader), id)?;
 
     // A case that cannot be read still gets a page if the viewer can open it as TLP:RED.
     let has_red = tlp == Tlp::Red || has_red_notes_in_case(reader, id, detail.as_ref())?;
@@ -166,8 +166,9 @@ fn render_notes(
 ) -> PageResult {
     let about = id.hyphenated();
     let subject = find_object_path_and_title(reader, &about)?.ok_or_else(PageError::not_found)?;
-    let list =
-        alerts.list_notes(&red.select_reader(reader), id)?.unwrap_or(NoteList { notes: Vec::new(), more: false });
+    let list = alerts
+        .list_notes(&red.enable_tlp_red_if_opened(reader), id)?
+        .unwrap_or(NoteList { notes: Vec::new(), more: false });
     let has_closed_red = red == RedContent::Closed && has_red_notes(reader, id)?;
     render(&NotesPage { page: viewer.new_page(navigation::CASES, "Notes"), about, subject, list, has_closed_red })
 }
@@ -184,7 +185,7 @@ fn list_linked_objects(detail: &CaseDetail) -> Vec<&LinkedObject> {
 }
 
 impl RedContent {
-    fn select_reader<'a>(self, reader: &Reader<'a>) -> Reader<'a> {
+    fn enable_tlp_red_if_opened<'a>(self, reader: &Reader<'a>) -> Reader<'a> {
         if self == Self::Opened { reader.with_red() } else { reader.clone() }
     }
 }

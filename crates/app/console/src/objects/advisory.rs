@@ -82,10 +82,15 @@ impl Advisory {
         // The highest score comes first, and a vulnerability without a score last.
         vulnerabilities.sort_by(|a, b| b.cvss.unwrap_or(-1.0).total_cmp(&a.cvss.unwrap_or(-1.0)));
 
-        Self { facts: Self::parse_facts(document), notes: Self::parse_notes(document), references, vulnerabilities }
+        Self {
+            facts: Self::parse_labelled_metadata(document),
+            notes: Self::parse_notes(document),
+            references,
+            vulnerabilities,
+        }
     }
 
-    fn parse_facts(document: &Value) -> Vec<(&'static str, String)> {
+    fn parse_labelled_metadata(document: &Value) -> Vec<(&'static str, String)> {
         let day = |pointer: &str| read_string(document, pointer).chars().take(10).collect::<String>();
         let facts = [
             ("Advisory", read_shortened_string(document, "/document/tracking/id")),

@@ -51,7 +51,7 @@ fn build_download_file(
     let media_type = object.view().share().media_type.clone();
     let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), object.handle().object.uuid.hyphenated());
 
-    if let Some(format) = choose_conversion(&media_type, format) {
+    if let Some(format) = choose_download_conversion_format(&media_type, format) {
         let conversion = convert_view(formats, object.into_view(), stored, format)?;
         return Ok((format!("{stem}.{format}.json"), conversion.native.to_string().into_bytes()));
     }
@@ -69,7 +69,7 @@ fn build_download_file(
 }
 
 /// Returns the format to convert a download to, if any.
-fn choose_conversion<'a>(media_type: &str, format: &'a str) -> Option<&'a str> {
+fn choose_download_conversion_format<'a>(media_type: &str, format: &'a str) -> Option<&'a str> {
     // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
     let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
     if format.is_empty() { own_format } else { Some(format) }

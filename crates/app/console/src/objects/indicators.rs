@@ -49,7 +49,7 @@ pub(super) fn build_scored_rows(
 ) -> Result<Vec<IndicatorRow>, StoreError> {
     // Start with unscored rows, indexed by UUID so that each indicator can find its row.
     let mut rows: Vec<_> =
-        units::build_rows_at(context, object, positions).into_iter().map(IndicatorRow::new).collect();
+        units::build_unit_rows_at_positions(context, object, positions).into_iter().map(IndicatorRow::new).collect();
     let mut rows_by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
 
     // A unit is at most one indicator, so the rest of a large object need not be read.
@@ -68,7 +68,7 @@ pub(super) fn build_scored_rows(
         let Some(row) = rows_by_uuid.get_mut(&indicator.uuid) else { continue };
 
         // Flag a value that somebody has reported as a false positive.
-        row.is_reported = !false_positives.find_excluding_sightings(reader, indicator).is_empty();
+        row.is_reported = !false_positives.find_sightings_excluding_indicator(reader, indicator).is_empty();
         row.set_score_or_exclusion(&decision);
     }
     Ok(rows)
@@ -133,15 +133,15 @@ fn find_event_id(unit: &Unit) -> Option<[u8; 16]> {
 
 impl IntelMqEventDetails {
     fn new(unit: &Unit) -> Self {
-        let time = read_short_field(unit, "time.source")
-            .or_else(|| read_short_field(unit, "time.observation"))
+        let time = read_field_as_shortened_line(unit, "time.source")
+            .or_else(|| read_field_as_shortened_line(unit, "time.observation"))
             .unwrap_or_default();
         Self {
             time: time.replacen('T', " ", 1).replace("+00:00", " UTC").replace('Z', " UTC"),
             classification: humanise_identifier(
-                read_short_field(unit, "classification.type").unwrap_or_else(|| "event".to_owned()),
+                read_field_as_shortened_line(unit, "classification.type").unwrap_or_else(|| "event".to_owned()),
             ),
-            malware: read_short_field(unit, "malware.name"),
+            malware: read_field_as_shortened_line(unit, "malware.name"),
             values: Vec::new(),
         }
     }
@@ -158,11 +158,11 @@ impl IntelMqEventDetails {
         ];
         fields
             .into_iter()
-            .filter_map(|(prefix, key)| Some(format!("{prefix}{}", read_short_field(unit, key)?)))
+            .filter_map(|(prefix, key)| Some(format!("{prefix}{}", read_field_as_shortened_line(unit, key)?)))
             .collect()
     }
 }
 
-fn read_short_field(unit: &Unit, key: &str) -> Option<String> {
+fn read_field_as_shortened_line(unit: &Unit, key: &str) -> Option<String> {
     read_field_text(unit, key).map(|text| shorten_to_line(&text, FIELD_CHARS_MAX))
 }

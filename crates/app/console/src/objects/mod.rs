@@ -26,8 +26,8 @@ use cresset_gateway::GatewayContext;
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
     Router::new()
-        .route("/objects/{uuid}", get(object::show_object).post(object::open_red_object))
-        .route("/objects/{uuid}/parts", get(object::show_parts).post(object::open_red_parts))
+        .route("/objects/{uuid}", get(object::show_object).post(object::show_object_including_tlp_red))
+        .route("/objects/{uuid}/parts", get(object::show_parts).post(object::show_parts_including_tlp_red))
         .route("/objects/{uuid}/download", get(download::download_object))
         .route("/objects/{uuid}/sightings", post(sightings::handle_sighting_form))
         .with_state(Arc::new(ExploitedListStore::new(context)))

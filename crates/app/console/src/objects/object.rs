@@ -91,7 +91,12 @@ pub(super) async fn show_object(
 }
 
 /// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
-pub(super) async fn open_red_object(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
+pub(super) async fn show_object_including_tlp_red(
+    state: ExploitedState,
+    viewer: Viewer,
+    id: Path<String>,
+    form: Form,
+) -> PageResult {
     serve_object_page(
         viewer,
         &id,
@@ -109,7 +114,12 @@ pub(super) async fn show_parts(
     serve_object_page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: true, opens_red: false }).await
 }
 
-pub(super) async fn open_red_parts(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
+pub(super) async fn show_parts_including_tlp_red(
+    state: ExploitedState,
+    viewer: Viewer,
+    id: Path<String>,
+    form: Form,
+) -> PageResult {
     serve_object_page(
         viewer,
         &id,
@@ -159,10 +169,10 @@ fn render_object_or_redirect(
     let content_reader = if request.opens_red { &red_reader } else { reader };
 
     match content_reader.open(&handle)? {
-        Some(object) => render_opened_object(viewer, reader, &object, &request, has_closed_red).map(Some),
+        Some(object) => render_authorised_object_page(viewer, reader, &object, &request, has_closed_red).map(Some),
 
         // Nothing is readable without TLP:RED, so the page only offers to open it.
-        None if has_closed_red => render_closed_object(viewer, id, &request).map(Some),
+        None if has_closed_red => render_tlp_red_opening_prompt(viewer, id, &request).map(Some),
         None => Ok(None),
     }
 }
@@ -177,7 +187,7 @@ fn find_page_for_media_type(handle: &ObjectHandle, id: &ObjectUuid, has_red: boo
 }
 
 /// Renders a page without content, which only offers to open a TLP:RED object.
-fn render_closed_object(viewer: &Viewer, id: &ObjectUuid, request: &ObjectRequest) -> PageResult {
+fn render_tlp_red_opening_prompt(viewer: &Viewer, id: &ObjectUuid, request: &ObjectRequest) -> PageResult {
     render(&ObjectPage {
         page: viewer.new_page(SEARCH, CLOSED),
         uuid: id.hyphenated(),
@@ -192,7 +202,7 @@ fn render_closed_object(viewer: &Viewer, id: &ObjectUuid, request: &ObjectReques
 /// Renders the page of an object that has passed the access check, with its notes and related objects.
 /// `has_closed_red` says that it also has parts labelled TLP:RED (the most restricted level), which the viewer may
 /// read but has yet to ask for.
-fn render_opened_object(
+fn render_authorised_object_page(
     viewer: &Viewer,
     reader: &Reader<'_>,
     object: &AuthorisedView,
@@ -284,7 +294,7 @@ impl ObjectPageDetails {
             queued,
             is_imported: object.view().share().origin_proof.is_some(),
             leaf,
-            anchoring: describe_anchoring(witnessed.level),
+            anchoring: choose_signing_status_badge(witnessed.level),
             witnesses: witnessed.confirmed_by,
             versions,
             sightings: ObjectSightingCounts::new(context, context.sightings.list_visible(reader, handle)?),
@@ -297,7 +307,7 @@ impl ObjectPageDetails {
     }
 
     /// Whether a unit's marking differs from the page's, which shows the strictest TLP of all units.
-    fn has_own_marking(&self, unit: &UnitRow) -> bool {
+    fn unit_marking_differs_from_page(&self, unit: &UnitRow) -> bool {
         unit.tlp != self.tlp || !unit.limits.is_empty()
     }
 }
@@ -349,7 +359,7 @@ fn list_visible_versions(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Vec<Obj
     Ok(versions)
 }
 
-fn describe_anchoring(level: AnchoringLevel) -> (StatusTone, String) {
+fn choose_signing_status_badge(level: AnchoringLevel) -> (StatusTone, String) {
     match level {
         AnchoringLevel::Confirmed | AnchoringLevel::Signed => (StatusTone::Info, "Signed by its hub".to_owned()),
         AnchoringLevel::Pending => (StatusTone::Idle, "Not signed yet".to_owned()),

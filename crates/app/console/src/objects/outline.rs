@@ -133,7 +133,7 @@ impl NameCollector {
     fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
         for passage in topic_passages(schema, unit) {
             let topics = Topic::all_in(&passage);
-            if passage.place == PassageKind::Tag && topics.is_empty() && is_listed_tag(&passage.text) {
+            if passage.place == PassageKind::Tag && topics.is_empty() && should_display_tag(&passage.text) {
                 self.tags.insert(passage.text.into_owned());
             }
             for topic in topics {
@@ -169,7 +169,7 @@ pub(super) fn read_field_text(unit: &Unit, key: &str) -> Option<String> {
 }
 
 /// Whether the page lists this tag. TLP tags are left out: the page shows the effective TLP, which may be stricter than a tag.
-fn is_listed_tag(tag: &str) -> bool {
+fn should_display_tag(tag: &str) -> bool {
     tag.len() <= TAG_BYTES_MAX
         && !is_converter_tag(tag)
         && !tag.trim_start().get(..4).is_some_and(|start| start.eq_ignore_ascii_case("tlp:"))

@@ -153,7 +153,7 @@ fn remove_false_positives(
     for entry in sightings.list_visible(reader, object.handle())? {
         let sighting = entry.reported.sighting;
         if is_own_false_positive(&entry) && sighting.attribute == attribute {
-            sightings.remove_first_permitted(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
+            sightings.remove_first_removable_sighting(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
         }
     }
 
@@ -173,8 +173,8 @@ fn remove_false_positives_by_value(
     let schema = super::units::find_schema(context, object);
 
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
-        for sighting in sightings.load_false_positives()?.find_excluding_sightings(reader, &indicator) {
-            sightings.remove_first_permitted(principal, &sighting, |uuid| *uuid == sighting)?;
+        for sighting in sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, &indicator) {
+            sightings.remove_first_removable_sighting(principal, &sighting, |uuid| *uuid == sighting)?;
         }
     }
     Ok(())

@@ -50,11 +50,19 @@ pub(crate) fn build_rows_in_range(
     object: &AuthorisedView,
     range: Range<usize>,
 ) -> Vec<UnitRow> {
-    build_rows_at(context, object, &Vec::from_iter(range.start..range.end.min(object.view().units().len())))
+    build_unit_rows_at_positions(
+        context,
+        object,
+        &Vec::from_iter(range.start..range.end.min(object.view().units().len())),
+    )
 }
 
 /// Builds rows for the units at `positions`, which must be in ascending order.
-pub(super) fn build_rows_at(context: &GatewayContext, object: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
+pub(super) fn build_unit_rows_at_positions(
+    context: &GatewayContext,
+    object: &AuthorisedView,
+    positions: &[usize],
+) -> Vec<UnitRow> {
     let schema = find_schema(context, object);
     let units = object.view().units();
     let general = describe_object_restrictions(context, object);

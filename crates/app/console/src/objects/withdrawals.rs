@@ -107,7 +107,7 @@ fn render_confirmation(
 ) -> PageResult {
     // A hub can withdraw only what it has published itself.
     let own_hub = viewer.context().hub.id();
-    if let Some(named) = find_titled_object(register, reader, object)?
+    if let Some(named) = find_object_masking_held_title(register, reader, object)?
         && named.handle.origin == own_hub
     {
         let derived = list_derived_objects(register, reader, object)?;
@@ -129,7 +129,7 @@ fn list_derived_objects(
 ) -> Result<Vec<TitledObject>, PageError> {
     let mut derived = Vec::new();
     for id in register.list_derived_objects(object)? {
-        derived.extend(find_titled_object(register, reader, &id)?);
+        derived.extend(find_object_masking_held_title(register, reader, &id)?);
     }
     Ok(derived)
 }
@@ -141,7 +141,7 @@ fn render_list(register: &WithdrawalRegister, viewer: &Viewer, reader: &Reader<'
 
     let mut names = BTreeMap::new();
     for object in own.chain(received) {
-        if let Some(named) = find_titled_object(register, reader, &parse_object_id(object)?)? {
+        if let Some(named) = find_object_masking_held_title(register, reader, &parse_object_id(object)?)? {
             names.insert(object.clone(), named);
         }
     }
@@ -194,11 +194,11 @@ fn render_withdrawal(
     form: FormFields,
 ) -> PageResult {
     // The copy may already be destroyed, and its title with it.
-    let named = find_titled_object(register, reader, object)?;
+    let named = find_object_masking_held_title(register, reader, object)?;
     let page = viewer.new_page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
 
     // For this hub's own withdrawal, show the receipts of the other hubs.
-    if let Some(withdrawal) = register.find_own(reader, object)? {
+    if let Some(withdrawal) = register.find_own_withdrawal(reader, object)? {
         return render_with_status(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
     }
 
@@ -239,7 +239,7 @@ async fn destroy_copy(state: RegisterState, viewer: Viewer, path: Path<String>, 
 }
 
 /// Looks up an object's title. A withdrawn copy under legal hold gets a placeholder, because its title may contain erased data.
-fn find_titled_object(
+fn find_object_masking_held_title(
     register: &WithdrawalRegister,
     reader: &Reader<'_>,
     id: &ObjectUuid,

@@ -73,7 +73,7 @@ impl PendingDocumentReader {
     ) -> Result<Option<PendingObjectSummary>, ServiceError> {
         // First try without TLP:RED, which is enough for most objects.
         let summarise = |authorised| Some(self.summarise_view(&authorised));
-        let without_red = reader.derive_from_draft(&object.handle, || Ok(load()), summarise)?;
+        let without_red = reader.get_or_compute_draft_memo(&object.handle, || Ok(load()), summarise)?;
         if without_red.as_ref().is_some_and(|summary| summary.is_whole) {
             return Ok(without_red.as_deref().cloned());
         }

@@ -22,7 +22,7 @@ pub(super) fn plan_release(
     input: PlanInput,
     options: ReleaseOptions,
 ) -> Result<PendingPlan, ServiceError> {
-    check_options(&input, &options)?;
+    reject_options_overriding_author(&input, &options)?;
     let query = build_dry_run_query(&input.query, &options);
     let views = parse_objects(documents, maker, &input.document, &query)?;
 
@@ -33,7 +33,7 @@ pub(super) fn plan_release(
     let plan = publisher.decode_and_validate_plan(&file)?;
 
     let maker_name = find_user_name(&documents.accounts, maker);
-    let has_effect = response.objects.iter().any(PublishedObject::has_effect);
+    let has_effect = response.objects.iter().any(PublishedObject::would_release_or_store);
     let affected = response.objects.iter().map(|object| object.affected.clone()).collect();
     let objects = build_pending_objects(views, response.objects, input.notes.clone(), maker, &maker_name);
 
@@ -41,7 +41,7 @@ pub(super) fn plan_release(
 }
 
 /// Refuses options that would override what the document's author has decided.
-fn check_options(input: &PlanInput, options: &ReleaseOptions) -> Result<(), ServiceError> {
+fn reject_options_overriding_author(input: &PlanInput, options: &ReleaseOptions) -> Result<(), ServiceError> {
     if options.widens_distribution && !input.may_widen {
         return Err(ServiceError::usage_error("only the author of this event can change its distribution"));
     }
@@ -80,7 +80,8 @@ fn parse_objects(
     let publisher = &documents.publisher;
     let options = submit::parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
     let parameters = publisher.resolve_parameters(query)?;
-    let (native, _) = block_on(publisher.run_intake(document.to_vec(), options, Some(maker), parameters))?;
+    let (native, _) =
+        block_on(publisher.normalise_document_and_pin_inputs(document.to_vec(), options, Some(maker), parameters))?;
 
     let views = publisher.parse_draft_views(query.media_type.as_deref(), &native)?;
     if views.len() > OBJECTS_MAX {

@@ -28,7 +28,7 @@ pub(super) fn run_core_health_checks(
 ) -> Vec<HealthCheck> {
     let log = &lifecycle.log;
     let now = log.now();
-    let mut checks = vec![check_signing(log), check_token(lifecycle), check_storage(disk)];
+    let mut checks = vec![check_signing(log), check_key_token_health(lifecycle), check_storage(disk)];
     let peers = status.list_peers().peers;
     checks
         .extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
@@ -54,7 +54,7 @@ fn convert_to_health_check(found: Finding) -> HealthCheck {
 }
 
 /// Returns a warning if the connection is failing.
-pub(super) fn check_connection(target: TargetStatus) -> Option<HealthCheck> {
+pub(super) fn build_warning_for_failing_connection(target: TargetStatus) -> Option<HealthCheck> {
     let finding = format!("`{}` ({}): {}", target.name, target.kind, target.error.as_ref()?.message);
     Some(new_check("Connection", HealthLevel::Warning, finding, &suggest_connection_remedy(&target)))
 }
@@ -75,7 +75,7 @@ fn check_signing(log: &LocalLog) -> HealthCheck {
     }
 }
 
-fn check_token(lifecycle: &LifecycleService) -> HealthCheck {
+fn check_key_token_health(lifecycle: &LifecycleService) -> HealthCheck {
     match (lifecycle.keys.trouble(), lifecycle.keys.pq_custody()) {
         (Some(trouble), _) => {
             new_check("Token", HealthLevel::Fault, trouble, "`cresset doctor` tests the token and its PIN")

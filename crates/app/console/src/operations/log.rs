@@ -53,9 +53,9 @@ impl LogReader {
 
         let confirmations = self.log.logs().confirmations(&self.log.membership.snapshot(), &log)?;
         let leaves = std::mem::take(&mut response.leaves).into_iter().rev().map(|entry| Leaf {
-            level: confirmations.client_level(LeafIndex(entry.index)),
+            level: confirmations.client_facing_anchoring_level(LeafIndex(entry.index)),
             confirmed_by: confirmations
-                .confirming_states(LeafIndex(entry.index))
+                .countries_confirming_leaf(LeafIndex(entry.index))
                 .map(|country| country.to_string())
                 .collect(),
             needed: confirmations.majority_threshold().unwrap_or(1),

@@ -32,7 +32,7 @@ impl NodeMonitor {
     pub(crate) fn run_health_checks(&self) -> Result<Vec<HealthCheck>, ServiceError> {
         let mut checks = health::run_core_health_checks(&self.lifecycle, &self.disk, &self.status);
         checks.extend(health::check_block_lists(&self.block_lists)?);
-        checks.extend(self.list_connections().into_iter().filter_map(health::check_connection));
+        checks.extend(self.list_connections().into_iter().filter_map(health::build_warning_for_failing_connection));
         Ok(checks)
     }
 
@@ -78,7 +78,7 @@ impl NodeMonitor {
     /// Builds a hub's row from the state of the connection to it. `peer` is `None` for this hub.
     fn build_member_row(&self, hub: &HubEntry, peer: Option<&PeerResponse>) -> MemberHubRow {
         let (verdict, status) = match peer {
-            Some(peer) => classify_peer(peer),
+            Some(peer) => classify_peer_health(peer),
             None => (HealthLevel::Ok, "this hub"),
         };
 
@@ -101,7 +101,7 @@ impl NodeMonitor {
     }
 }
 
-fn classify_peer(peer: &PeerResponse) -> (HealthLevel, &str) {
+fn classify_peer_health(peer: &PeerResponse) -> (HealthLevel, &str) {
     match (peer.standing, peer.connection, peer.log) {
         (_, _, Some(MirroredLogStatus::Frozen(_))) => (HealthLevel::Fault, "log forked"),
         (PeerStatus::Active, PeerConnectionState::Connected, Some(MirroredLogStatus::Stale)) => {

@@ -56,13 +56,13 @@ impl ConsoleReleasePlanner {
             self.load_plan_input(reader, source)?,
             options,
         )?;
-        self.check_replaces_nothing_hidden(reader, &plan.plan)?;
+        self.check_replaced_objects_fully_visible(reader, &plan.plan)?;
         if self.plans.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
         }
 
         let id = plan.id;
-        self.plans.prune_and_list()?;
+        self.plans.prune_and_list_pending_plans()?;
         self.plans.pending.add(Arc::new(plan))?;
         if let Some(replaced) = replaced {
             self.plans.pending.remove(replaced);
@@ -79,7 +79,11 @@ impl ConsoleReleasePlanner {
     /// Opens a plan for its page: what each hub would receive, and who has approved it.
     ///
     /// Returns `None` unless the reader may see every object in full.
-    pub(crate) fn open_plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
+    pub(crate) fn load_plan_view_if_visible(
+        &self,
+        reader: &Reader<'_>,
+        id: u64,
+    ) -> Result<Option<ReleasePlanView>, ServiceError> {
         let Some(plan) = self.plans.find_visible(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy().current_engine();
 
@@ -127,14 +131,14 @@ impl ConsoleReleasePlanner {
             expires: plan.expires_at(),
 
             // The policy rules that demand a second person's approval.
-            second_person: list_second_person_rules(engine, &plan.plan),
+            second_person: list_rules_requiring_second_approver(engine, &plan.plan),
             is_author_only,
             approvals: approvals.collect(),
             outdated: state.outdated,
             has_effect: plan.has_effect,
 
             // Whether the operator must confirm having read free text that the hub cannot interpret.
-            asks_about_text: self.needs_text_confirmation(plan),
+            asks_about_text: self.needs_unparsed_text_confirmation(plan),
             layout: plan.input.layout.clone(),
             objects,
         })
@@ -172,13 +176,13 @@ impl ConsoleReleasePlanner {
         let plan = self.find_confirmed_plan(reader, id, digest)?;
 
         // Free text may restrict sharing in words that only a person understands.
-        if self.needs_text_confirmation(&plan) && !is_text_read {
+        if self.needs_unparsed_text_confirmation(&plan) && !is_text_read {
             return Err(ServiceError::usage_error("the list has text that the hub does not understand")
                 .with_hint("read it and confirm that it allows this release, or discard the plan"));
         }
 
         // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
-        self.check_replaces_nothing_hidden(reader, &plan.plan)?;
+        self.check_replaced_objects_fully_visible(reader, &plan.plan)?;
         self.enforce_two_person_rule(method, &plan.plan)?;
 
         // Remove the plan first, so that a double click releases it only once.
@@ -193,7 +197,7 @@ impl ConsoleReleasePlanner {
         result
     }
 
-    fn needs_text_confirmation(&self, plan: &PendingPlan) -> bool {
+    fn needs_unparsed_text_confirmation(&self, plan: &PendingPlan) -> bool {
         matches!(self.documents.publisher.unread_text(), None | Some(UnreadTextAction::Ask))
             && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
@@ -286,7 +290,7 @@ impl ConsoleReleasePlanner {
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
-    fn check_replaces_nothing_hidden(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
+    fn check_replaced_objects_fully_visible(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
         for object in &plan.objects {
             let Some(stored) = reader.current_handle(&object.table.object)? else { continue };
             if !matches!(reader.with_red().resolve_visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all_unchanged())
@@ -376,7 +380,7 @@ impl ConsoleReleasePlanner {
 }
 
 /// Lists the distinct policy rules that require a second person to approve this plan.
-fn list_second_person_rules(engine: &Engine, plan: &PlanFile) -> Vec<String> {
+fn list_rules_requiring_second_approver(engine: &Engine, plan: &PlanFile) -> Vec<String> {
     let mut rules = Vec::new();
     for planned in &plan.objects {
         rules.extend(planned.table.second_person_rules(engine).iter().map(|rule| rule.words.clone()));

@@ -20,7 +20,7 @@ pub(super) struct PendingPlanReader {
 
 impl PendingPlanReader {
     /// Returns the pending plans, after dropping those that have expired or contain an object that has since been withdrawn.
-    pub(super) fn prune_and_list(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
+    pub(super) fn prune_and_list_pending_plans(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
         let now = self.documents.publisher.log().now();
         for plan in self.pending.list() {
             let mut is_stale = plan.expires_at() <= now;
@@ -38,7 +38,9 @@ impl PendingPlanReader {
     }
 
     pub(super) fn find_visible(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Arc<PendingPlan>>, ServiceError> {
-        let Some(plan) = self.prune_and_list()?.into_iter().find(|plan| plan.id == id) else { return Ok(None) };
+        let Some(plan) = self.prune_and_list_pending_plans()?.into_iter().find(|plan| plan.id == id) else {
+            return Ok(None);
+        };
         Ok(self.summarise_plan(reader, &plan)?.map(|_| plan))
     }
 

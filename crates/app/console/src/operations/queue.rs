@@ -120,7 +120,7 @@ impl DecisionQueues {
 
     /// Loads the content and details of an item that awaits an operator's decision. Returns `None` if it is absent
     /// or hidden from `reader`. Release plans are opened elsewhere.
-    pub(crate) fn open_item(
+    pub(crate) fn load_item_details_if_visible(
         &self,
         reader: &Reader<'_>,
         kind: PendingKind,
@@ -238,7 +238,7 @@ impl DecisionQueues {
             items.extend(list.contributions.into_iter().map(QueueItem::from_contribution));
         }
         if kinds.contains(&PendingKind::Plan) {
-            items.extend(self.plans.prune_and_list()?.into_iter().map(QueueItem::from_plan));
+            items.extend(self.plans.prune_and_list_pending_plans()?.into_iter().map(QueueItem::from_plan));
         }
         if kinds.contains(&PendingKind::Hold) {
             items.extend(hold::list(publisher)?.into_iter().map(QueueItem::from_held_publish));

@@ -72,13 +72,20 @@ impl WithdrawalRegister {
 
     /// Lists the newest withdrawals that the reader may see: up to `limit` of this hub, and as many of other hubs.
     pub(crate) fn list_visible(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
-        Ok(WithdrawalList { own: self.list_own(reader, limit)?, received: self.list_received(reader, limit)? })
+        Ok(WithdrawalList {
+            own: self.list_own_withdrawals(reader, limit)?,
+            received: self.list_received(reader, limit)?,
+        })
     }
 
-    fn list_own(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<OwnWithdrawal>, ServiceError> {
+    fn list_own_withdrawals(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<OwnWithdrawal>, ServiceError> {
         let mut records = self.withdrawals.list_records()?;
         records.sort_by_key(|record| std::cmp::Reverse(record.at));
-        records.iter().filter_map(|record| self.describe_if_visible(reader, record).transpose()).take(limit).collect()
+        records
+            .iter()
+            .filter_map(|record| self.describe_own_withdrawal_if_visible(reader, record).transpose())
+            .take(limit)
+            .collect()
     }
 
     /// Lists other hubs' withdrawals, newest first and each object once.
@@ -101,13 +108,13 @@ impl WithdrawalRegister {
     }
 
     /// This hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
-    pub(crate) fn find_own(
+    pub(crate) fn find_own_withdrawal(
         &self,
         reader: &Reader<'_>,
         object: &ObjectUuid,
     ) -> Result<Option<OwnWithdrawal>, ServiceError> {
         let Some(recall) = self.withdrawals.find_record(object)? else { return Ok(None) };
-        self.describe_if_visible(reader, &recall)
+        self.describe_own_withdrawal_if_visible(reader, &recall)
     }
 
     /// Another hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
@@ -134,7 +141,7 @@ impl WithdrawalRegister {
         object: &ObjectUuid,
         reason: Option<String>,
     ) -> Result<(), ServiceError> {
-        let copy = match self.find_own(reader, object)? {
+        let copy = match self.find_own_withdrawal(reader, object)? {
             Some(own) => own.here,
             None => self.find_received(reader, object)?.map(|received| received.here),
         };
@@ -148,7 +155,7 @@ impl WithdrawalRegister {
         self.recalls.confirm_destruction(identify_caller(reader), request).map(drop)
     }
 
-    fn describe_if_visible(
+    fn describe_own_withdrawal_if_visible(
         &self,
         reader: &Reader<'_>,
         recall: &WithdrawalRecord,

@@ -148,11 +148,11 @@ fn render_opened_item(
     is_red: bool,
 ) -> PageResult {
     if kind == PendingKind::Plan {
-        let plan = operations.releases.open_plan(reader, id)?.ok_or_else(PageError::not_found)?;
+        let plan = operations.releases.load_plan_view_if_visible(reader, id)?.ok_or_else(PageError::not_found)?;
         return plan::render_plan(viewer, plan, form, is_red);
     }
 
-    let details = operations.queue.open_item(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+    let details = operations.queue.load_item_details_if_visible(reader, kind, id)?.ok_or_else(PageError::not_found)?;
     case::render_case(viewer, details, form)
 }
 

@@ -107,7 +107,7 @@ impl OidcProvider {
         code: &str,
     ) -> Result<String, String> {
         let endpoints = self.get_or_discover_endpoints().await?;
-        let tokens = self.request_tokens(endpoints, attempt, callback, code).await?;
+        let tokens = self.exchange_code_for_tokens(endpoints, attempt, callback, code).await?;
 
         // The verifier awaits this future only if it needs claims that the ID token lacks.
         let user_info = self.fetch_user_info(tokens.access_token.as_deref());
@@ -119,7 +119,7 @@ impl OidcProvider {
     /// Exchanges the one-time `code`, with which a browser returns from single sign-on, for the user's tokens
     /// (RFC 6749 section 4.1.3). `attempt` is the secret in that browser's sign-in cookie, and `callback` is the URL to
     /// which it returned. The tokens are not yet verified.
-    async fn request_tokens(
+    async fn exchange_code_for_tokens(
         &self,
         endpoints: &OidcEndpoints,
         attempt: &SessionSecret,

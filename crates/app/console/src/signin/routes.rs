@@ -128,7 +128,7 @@ async fn handle_provider_callback(
     let cookie = state.site.read_cookie(&headers, "signin").unwrap_or_default();
     let (secret, next) = cookie.split_once('.').unwrap_or_default();
     let attempt = match SessionSecret::parse(secret) {
-        Some(attempt) if attempt.verify_derived("state", query.text("state")) => attempt,
+        Some(attempt) if attempt.verify_derived_value("state", query.text("state")) => attempt,
         _ => return state.render_refusal("This sign-in was not started in this browser. Try again."),
     };
 

@@ -75,7 +75,7 @@ pub(super) fn build_selection_url(selection: &ActivitySelection) -> String {
 }
 
 /// The countries on which the map shows an alert: the affected ones, or else the sender's.
-pub(super) fn affected_countries(entry: &AlertEntry) -> &[String] {
+pub(super) fn affected_countries_or_sender_country(entry: &AlertEntry) -> &[String] {
     let named = entry.alert.as_ref().map_or(&[][..], |alert| &alert.countries);
     if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named }
 }
@@ -115,7 +115,7 @@ fn apply_and_describe_filter(entries: &mut Vec<AlertEntry>, query: &FormFields) 
     let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
     Ok(match query.optional_text("country") {
         Some(code) if is_code(&code) => {
-            entries.retain(|entry| affected_countries(entry).contains(&code));
+            entries.retain(|entry| affected_countries_or_sender_country(entry).contains(&code));
             (format!("Open warnings for {}", text::look_up_country_name(&code)), format!("country={code}&"))
         }
         Some(_) => return Err(PageError::bad_request("A country is two capital letters, such as EE.")),

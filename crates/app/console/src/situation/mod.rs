@@ -21,7 +21,8 @@ use cresset_report::{OBJECTS_PATH, list_open_warnings};
 use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
 use self::lists::{
-    NEW_PATH, SituationState, WARNINGS_PATH, affected_countries, build_selection_url, record_visit_and_get_previous,
+    NEW_PATH, SituationState, WARNINGS_PATH, affected_countries_or_sender_country, build_selection_url,
+    record_visit_and_get_previous,
 };
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
@@ -168,7 +169,7 @@ fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
 fn add_warning_badges(map: &mut EuropeMap, warnings: &[AlertEntry]) {
     let mut badges = BTreeMap::<&str, (usize, StatusTone)>::new();
     for entry in warnings.iter().filter(|entry| !entry.exercise) {
-        for code in affected_countries(entry) {
+        for code in affected_countries_or_sender_country(entry) {
             let (count, tone) = badges.entry(code).or_insert((0, StatusTone::Idle));
             *count += 1;
             *tone = entry.tone().max(*tone);
@@ -191,7 +192,7 @@ impl SituationPage {
         self.warnings.iter().filter(|entry| !entry.exercise)
     }
 
-    fn count_severe(&self) -> usize {
+    fn count_severe_warnings(&self) -> usize {
         self.non_exercise_warnings().filter(|entry| entry.tone() == StatusTone::Bad).count()
     }
 
@@ -203,7 +204,7 @@ impl SituationPage {
         self.non_exercise_warnings().filter(|entry| entry.awaits_acknowledgement() && entry.overdue).count()
     }
 
-    fn unacknowledged_tone(&self) -> &'static str {
+    fn overdue_warning_css_class(&self) -> &'static str {
         if self.count_overdue() > 0 { "bad" } else { "" }
     }
 

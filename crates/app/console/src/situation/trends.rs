@@ -89,11 +89,11 @@ impl Trends {
         }
     }
 
-    pub(super) fn listed_bursts(&self) -> impl Iterator<Item = &Burst> {
+    pub(super) fn displayed_activity_spikes(&self) -> impl Iterator<Item = &Burst> {
         self.bursts.found.iter().take(BURSTS_MAX)
     }
 
-    pub(super) fn count_unlisted_bursts(&self) -> usize {
+    pub(super) fn count_omitted_activity_spikes(&self) -> usize {
         self.bursts.found.len().saturating_sub(BURSTS_MAX)
     }
 }
@@ -131,7 +131,7 @@ impl TrendPeriod<'_> {
 
     /// Ranks the hubs by their number of objects.
     fn rank_hubs(&self, hubs: &HubCountries) -> BarChartTable {
-        self.build_ranking(
+        self.build_ranked_bar_chart(
             "Hub",
             |count| [hubs.get(count.hub)],
             format_source_country,
@@ -141,7 +141,7 @@ impl TrendPeriod<'_> {
 
     /// Ranks the sectors by their number of objects.
     fn rank_sectors(&self) -> BarChartTable {
-        self.build_ranking(
+        self.build_ranked_bar_chart(
             "Sector",
             |count| count.sectors.iter(),
             humanise_sector_name,
@@ -225,7 +225,7 @@ impl TrendPeriod<'_> {
     }
 
     /// Builds a bar chart of objects by key, such as sector. `name` labels a bar, and `select` gives its link.
-    fn build_ranking<K: Ord + Copy, I: IntoIterator<Item = K>>(
+    fn build_ranked_bar_chart<K: Ord + Copy, I: IntoIterator<Item = K>>(
         &self,
         heading: &str,
         keys: impl Fn(&DailyCount) -> I,
@@ -235,7 +235,7 @@ impl TrendPeriod<'_> {
         let mut bars = BarChartTable::new(heading, "Objects");
         let mut rows = self.count_by_key(&keys);
 
-        let rest = split_off_overflow(&mut rows);
+        let rest = drain_rows_beyond_chart_limit(&mut rows);
         for (key, sums) in rows {
             bars.add_linked_row(name(key), sums.current, Some(sums.previous), build_selection_url(&select(vec![key])));
         }
@@ -257,7 +257,7 @@ impl TrendPeriod<'_> {
 }
 
 /// Removes the rows that do not fit in a chart, leaving room for one that sums them up. Returns their keys.
-fn split_off_overflow<K>(rows: &mut Vec<(K, PeriodCountPair)>) -> Vec<K> {
+fn drain_rows_beyond_chart_limit<K>(rows: &mut Vec<(K, PeriodCountPair)>) -> Vec<K> {
     if rows.len() <= ROWS_MAX {
         return Vec::new();
     }

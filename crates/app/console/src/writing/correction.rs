@@ -13,7 +13,7 @@ use cresset_ui::{FormFields, PageError};
 use serde_json::Value;
 
 use super::event::{EventHeader, list_tag_names};
-use crate::cases::is_correctable;
+use crate::cases::can_editor_create_next_version;
 
 pub(super) struct StoredEvent {
     pub(super) event: Value,
@@ -36,7 +36,7 @@ impl StoredEvent {
         let Some((local_version, Some(view))) = context.publisher.open_local_version(id)? else {
             return Err(not_correctable_error());
         };
-        if !is_correctable(&context.hub, &object) || local_version != version {
+        if !can_editor_create_next_version(&context.hub, &object) || local_version != version {
             return Err(not_correctable_error());
         }
         let marking = view.units().first().ok_or_else(not_correctable_error)?.marking.clone();

@@ -41,8 +41,8 @@ impl EventHeader {
     pub(super) fn from_form(form: &mut FormFields) -> Self {
         let title = form.require_text("title");
         let description = read_text_area(form, "description");
-        check_length(form, "title", &title, TITLE_CHARS_MAX);
-        check_length(form, "description", &description, TEXT_CHARS_MAX);
+        validate_new_event_field_length(form, "title", &title, TITLE_CHARS_MAX);
+        validate_new_event_field_length(form, "description", &description, TEXT_CHARS_MAX);
 
         let date = form.parse_field("date", parse_date);
         let tlp = parse_tlp_tag(&format!("tlp:{}", form.text("label")));
@@ -141,7 +141,7 @@ fn update_report_content(report: &mut Value, content: &str, now: u64) {
 }
 
 /// Adds a field error if a new event's text has more than `max` characters.
-fn check_length(form: &mut FormFields, name: &'static str, text: &str, max: usize) {
+fn validate_new_event_field_length(form: &mut FormFields, name: &'static str, text: &str, max: usize) {
     // What was imported may be longer, and must stay correctable.
     if text.chars().count() > max && form.optional_text("correct").is_none() {
         form.add_error(name, format!("Shorten it to {max} characters."));

@@ -174,7 +174,7 @@ fn copy_inline_indicators_to_lines(text: &str, listed: Option<&ImportedText>) ->
     let known = listed.map(ImportedText::collect_lowercase_values).unwrap_or_default();
     let mut extended = ExtendedText { known, ..ExtendedText::default() };
     for line in text.lines() {
-        extended.append_line_and_its_values(line);
+        extended.append_line_and_extracted_indicators(line);
     }
     (extended.has_added_values.then_some(extended.text), extended.doubtful)
 }
@@ -191,7 +191,7 @@ struct ExtendedText {
 }
 
 impl ExtendedText {
-    fn append_line_and_its_values(&mut self, line: &str) {
+    fn append_line_and_extracted_indicators(&mut self, line: &str) {
         self.text.extend([line, "\n"]);
 
         // A line of one word is the importer's.

@@ -9,7 +9,7 @@ use cresset_api::output::format_warning_lines;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files};
 use cresset_hub::benign::{BenignEntry, BenignEntryKind};
 use cresset_hub::duration;
-use cresset_hub::review::quality::list_files;
+use cresset_hub::review::quality::find_warning_list_files;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
@@ -141,7 +141,7 @@ fn find_list_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
             continue;
         }
 
-        let files = list_files(path).map_err(|source| CommandError::file_error(path, source))?;
+        let files = find_warning_list_files(path).map_err(|source| CommandError::file_error(path, source))?;
         if files.is_empty() {
             let source = std::io::Error::new(std::io::ErrorKind::NotFound, "no NAME.json or NAME/list.json found");
             return Err(CommandError::file_error(path, source));

@@ -182,9 +182,9 @@ impl ContributionService {
         plan: Vec<u8>,
     ) -> Result<PublishResponse, ServiceError> {
         let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
-            self.submissions.publish_planned(caller.uid, QueueNumber(id), plan).await?
+            self.submissions.publish_with_plan_file(caller.uid, QueueNumber(id), plan).await?
         } else {
-            self.contributions.publish_planned(caller.uid, id, plan).await?
+            self.contributions.publish_submission_with_plan(caller.uid, id, plan).await?
         };
         self.record_publication(caller, id, accepted);
         Ok(report)

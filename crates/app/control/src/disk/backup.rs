@@ -57,7 +57,7 @@ pub fn back_up(
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let attachment_copy = cresset_attachments::backup::back_up_and_prune(store, attachments, directory);
 
-    let mut warnings = Vec::from_iter(record_time_if_complete(store, &manifest, attachment_copy.is_ok(), now));
+    let mut warnings = Vec::from_iter(record_backup_time_or_warn(store, &manifest, attachment_copy.is_ok(), now));
 
     // Also save what was erased and what operators decided, which a restore must not undo.
     warnings.extend(back_up_erasures_and_actions(store, data_dir, directory));
@@ -76,7 +76,7 @@ pub fn back_up(
 
 /// Records a backup's time for monitoring, if it has its keys and attachments. Returns a warning if it lacks the
 /// keys, or if the time cannot be recorded.
-fn record_time_if_complete(
+fn record_backup_time_or_warn(
     store: &Store,
     manifest: &BackupManifest,
     has_attachments: bool,
@@ -110,7 +110,7 @@ fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &P
 /// Warns of unreadable objects in a backup, and of old data keys beside it.
 fn list_content_warnings(store: &Store, directory: &Path, name: &str) -> Result<Vec<String>, StoreError> {
     let mut warnings = Vec::new();
-    if let Some(loss) = unreadable::format_summary(store.unreadable()) {
+    if let Some(loss) = unreadable::describe_unreadable_counts(store.unreadable()) {
         warnings.push(format!("{loss}, in this backup too; keep the earlier backups"));
     }
     for path in other_key_copies(directory, name)? {
@@ -124,7 +124,7 @@ fn list_content_warnings(store: &Store, directory: &Path, name: &str) -> Result<
 
 /// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
 pub fn describe_lost_journal(fence_dir: &Path) -> Option<String> {
-    (!journal::is_live_and_intact(fence_dir)).then(|| {
+    (!journal::is_journal_current_and_intact(fence_dir)).then(|| {
         format!(
             "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \
              Withdrawals, rosters and suspensions come back if another hub has received them. Repeat every other change made \

@@ -75,7 +75,7 @@ async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> A
 }
 
 /// The message and remedy for missing files of this hub's attachments.
-pub fn describe_missing_attachments(count: u64) -> Option<(String, &'static str)> {
+pub fn describe_missing_attachments_and_remedy(count: u64) -> Option<(String, &'static str)> {
     let remedy = "`cresset log fsck` names them; copy their files back from attachments/ in a backup directory";
     (count > 0).then(|| (format!("the content of {count} own attachment(s) is missing"), remedy))
 }
@@ -145,7 +145,8 @@ impl StoreMaintenance {
     }
 
     pub(super) fn format_unreadable_warning(&self) -> Option<String> {
-        unreadable::format_summary(self.count_unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
+        unreadable::describe_unreadable_counts(self.count_unreadable())
+            .map(|summary| format!("{summary}: {}", unreadable::REMEDY))
     }
 
     /// The disk's problem as a metric label.

@@ -36,7 +36,7 @@ fn render_findings(answer: &FsckResponse) -> String {
     }
     let mut text = table.render();
 
-    if answer.findings.iter().any(FsckFinding::is_lost_key) {
+    if answer.findings.iter().any(FsckFinding::concerns_undecryptable_objects) {
         text.push_str(&format!(
             "{} objects cannot be read. If their data keys are lost, a backup from before the loss recovers all of them: \
              move db/ and erase/ aside and run `cresset restore`. `--repair --discard-unreadable` discards those that cannot \

@@ -70,7 +70,7 @@ pub struct FsckFinding {
 
 impl FsckFinding {
     /// Whether the finding concerns objects that are present but cannot be decrypted.
-    pub fn is_lost_key(&self) -> bool {
+    pub fn concerns_undecryptable_objects(&self) -> bool {
         self.part == StorePart::Objects.to_string() && self.fault == DamageKind::Unreadable.to_string()
     }
 }

@@ -135,13 +135,13 @@ impl ValidatedFiles {
 
             // MISP files are published together or not at all.
             if tally.has_misp {
-                result.take_first_failure()?;
+                result.fail_with_first_file_error()?;
             }
         }
 
         // One error says enough if there was only one file, or if no file could be imported at all.
         if result.files.is_empty() && (result.failed.len() == 1 || !tally.has_other_format) {
-            result.take_first_failure()?;
+            result.fail_with_first_file_error()?;
         }
 
         // Put files of one format next to each other, for sending in batches.
@@ -168,7 +168,7 @@ impl ValidatedFiles {
     }
 
     /// Removes and returns the error of the first invalid file, if there is one.
-    fn take_first_failure(&mut self) -> Result<(), CommandError> {
+    fn fail_with_first_file_error(&mut self) -> Result<(), CommandError> {
         if self.failed.is_empty() { Ok(()) } else { Err(self.failed.remove(0)) }
     }
 
@@ -216,7 +216,7 @@ impl ValidatedFiles {
 
     /// Returns all files as one batch, because a plan covers exactly one request.
     pub(crate) fn require_single_batch(&mut self) -> Result<Range<usize>, CommandError> {
-        self.take_first_failure()?;
+        self.fail_with_first_file_error()?;
         let cause = "it cannot be in one plan with the other files";
         match self.files.iter().zip(self.files.iter().skip(1)).find(|(one, next)| !can_share_batch(one, next)) {
             Some((_, other)) => {

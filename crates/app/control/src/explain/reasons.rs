@@ -35,7 +35,7 @@ impl PolicyExplainer {
     ) -> Result<ExplainResponse, ServiceError> {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
-        run_blocking(move || recipient.explain_target(subject)).await
+        run_blocking(move || recipient.explain_recorded_or_planned_decisions(subject)).await
     }
 
     /// Finds changes that would let a hub receive the withheld units, under the current roster and policy.
@@ -100,7 +100,7 @@ struct ExplainedRecipient {
 
 impl ExplainedRecipient {
     /// Explains the recorded decisions about a published object, or the planned ones about a document.
-    fn explain_target(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
+    fn explain_recorded_or_planned_decisions(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
         let objects = match subject {
             ExplainTarget::Published(uuid) => {
                 let published = PublishedVersion::load_newest(&self.explainer.publisher, &uuid)?;
@@ -138,7 +138,7 @@ impl ExplainedRecipient {
     ) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
         let published = PublishedVersion::load_newest(&self.explainer.publisher, uuid)?;
         let (parsed, parameters) = published.to_object_and_parameters()?;
-        let planned = publish::plan_as_marked(&self.explainer.publisher, parsed, &parameters)?;
+        let planned = publish::plan_already_marked_object(&self.explainer.publisher, parsed, &parameters)?;
 
         let decided = self.find_releases_with_decision(&published);
         let received = decided.iter().flat_map(|(release, at)| release.released_units(*at));
@@ -193,7 +193,8 @@ impl ExplainedRecipient {
         if units.is_empty() {
             return Ok(Vec::new());
         }
-        let mut explained = explain(&*load_deciding_engine(&self.explainer, &release.table)?, &release.table, at);
+        let mut explained =
+            explain(&*load_policy_engine_for_decision(&self.explainer, &release.table)?, &release.table, at);
         explained.iter_mut().for_each(|one| one.units.retain(|unit| units.contains(unit)));
         let explained = explained.into_iter().filter(|one| !one.units.is_empty());
         Ok(explained
@@ -205,7 +206,7 @@ impl ExplainedRecipient {
         let table = &planned.plan.audit;
         let labels = label_units(&planned.parsed.object.units);
         let at = self.find_recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
-        let explained = explain(&*load_deciding_engine(&self.explainer, table)?, table, at);
+        let explained = explain(&*load_policy_engine_for_decision(&self.explainer, table)?, table, at);
         Ok(build_explained_object(
             table,
             &labels,
@@ -229,7 +230,7 @@ impl ExplainedRecipient {
         let recipient_index = self.find_recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
 
         // Ask the policy engine which changes would make it release more to this hub.
-        let engine = load_deciding_engine(&self.explainer, table)?;
+        let engine = load_policy_engine_for_decision(&self.explainer, table)?;
         let suggestions = why_not(&engine, table, recipient_index, &self.snapshot.groups_of(&self.hub), budget);
 
         // Each decision covers a group of units.
@@ -305,7 +306,10 @@ fn narrow_to_withheld_units(
 }
 
 /// The engine that made a decision: the current engine, or one rebuilt from the stored policy bundles.
-fn load_deciding_engine(control: &PolicyExplainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
+fn load_policy_engine_for_decision(
+    control: &PolicyExplainer,
+    table: &ReleaseAudit,
+) -> Result<Arc<Engine>, ServiceError> {
     let in_force = control.policy.current_engine();
     if in_force.bundles() == table.bundles {
         return Ok(in_force);

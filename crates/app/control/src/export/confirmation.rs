@@ -114,7 +114,7 @@ impl<'l> ConfirmationSnapshot<'l> {
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
 
         let tail = self.read_unconfirmed_tail(confirmed_size, size)?;
-        let first_unconfirmed = self.find_first_audited_leaf(&tail, until)?;
+        let first_unconfirmed = self.find_first_leaf_needing_confirmation(&tail, until)?;
 
         Ok(LogConfirmation {
             of: self.confirmations.others,
@@ -147,19 +147,19 @@ impl<'l> ConfirmationSnapshot<'l> {
     }
 
     /// Returns the index of the first unconfirmed leaf that an audit up to `until` needs confirmed.
-    fn find_first_audited_leaf(
+    fn find_first_leaf_needing_confirmation(
         &self,
         tail: &UnconfirmedTail,
         until: Option<UnixSeconds>,
     ) -> Result<Option<u64>, StoreError> {
         for (index, leaf) in &tail.leaves {
-            if is_not_after_end(leaf.time, until) && !self.may_be_periodic_leaf(*index, leaf)? {
+            if is_within_optional_end_time(leaf.time, until) && !self.may_be_periodic_leaf(*index, leaf)? {
                 return Ok(Some(*index));
             }
         }
 
         // If reading stopped early and within the audited period, assume that the next leaf needs confirmation.
-        let ends_within_audit = tail.last_time.is_some_and(|time| is_not_after_end(time, until));
+        let ends_within_audit = tail.last_time.is_some_and(|time| is_within_optional_end_time(time, until));
         Ok(if ends_within_audit { tail.first_unread } else { None })
     }
 
@@ -178,7 +178,7 @@ impl<'l> ConfirmationSnapshot<'l> {
         let snapshot = self.local.membership.snapshot();
         let mut states: BTreeSet<_> = snapshot.active_hubs().iter().map(|hub| hub.country).collect();
         let owner = snapshot.roster.hub_by_log(&self.log).map(|hub| hub.country);
-        for country in self.confirmations.confirming_states(index).chain(owner) {
+        for country in self.confirmations.countries_confirming_leaf(index).chain(owner) {
             states.remove(&country);
         }
         states.iter().map(ToString::to_string).collect()
@@ -186,7 +186,7 @@ impl<'l> ConfirmationSnapshot<'l> {
 }
 
 /// Whether `time` is not after the period's end, if it has one.
-fn is_not_after_end(time: UnixSeconds, until: Option<UnixSeconds>) -> bool {
+fn is_within_optional_end_time(time: UnixSeconds, until: Option<UnixSeconds>) -> bool {
     until.is_none_or(|until| time <= until)
 }
 

@@ -56,7 +56,7 @@ impl<'s> HubRecordFilter<'s> {
             Some(RecordKind::Publish) => self.match_and_track_publish(index, &audit),
             Some(RecordKind::Withdraw) => self.is_withdrawal_of_selected_view(opening),
             Some(RecordKind::Slot) => self.mentions_hub_logs(&audit),
-            Some(RecordKind::Fetch) => self.is_fetch_by_hubs(opening),
+            Some(RecordKind::Fetch) => self.is_fetch_by_selected_hub(opening),
             Some(RecordKind::Transfer) => self.match_and_track_transfer(opening, &audit),
             _ => false,
         };
@@ -95,7 +95,7 @@ impl<'s> HubRecordFilter<'s> {
     }
 
     /// Whether one of the hubs made this fetch.
-    fn is_fetch_by_hubs(&self, opening: &Opening) -> bool {
+    fn is_fetch_by_selected_hub(&self, opening: &Opening) -> bool {
         FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
     }
 

@@ -147,7 +147,8 @@ impl AuditExportService {
             Some(selection) => Some(self.add_titles(&mut bundle, &released, selection, &mut warnings)?),
             None => None,
         };
-        let signed = self.add_partners_and_signature(&mut bundle, &request, &export, scope.created, &mut warnings)?;
+        let signed =
+            self.add_partner_rosters_and_signature(&mut bundle, &request, &export, scope.created, &mut warnings)?;
 
         if request.archive {
             self.add_readme(&mut bundle, &request, &export, scope.created, signed, confirmation.as_ref())?;
@@ -213,7 +214,7 @@ impl AuditExportService {
     }
 
     /// Adds partners' rosters and this hub's signature, if the bundle's layout allows. Returns whether it is signed.
-    fn add_partners_and_signature(
+    fn add_partner_rosters_and_signature(
         &self,
         bundle: &mut UnfinishedBundle,
         request: &ExportRequest,
@@ -291,7 +292,7 @@ impl AuditExportService {
             hubs: export.hubs.iter().map(|hub| hub.id).collect(),
         };
 
-        match audit_bundle::sign_export(&self.lifecycle, &statement, created) {
+        match audit_bundle::sign_audit_bundle(&self.lifecycle, &statement, created) {
             Ok(signature) => {
                 // The signature covers the file list, so it cannot be on that list itself.
                 bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;

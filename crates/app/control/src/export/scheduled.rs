@@ -69,7 +69,7 @@ struct ExportPosition {
 
 impl ExportPosition {
     /// Returns how many leaves of each log are exported. Skips invalid log ids.
-    fn parse_sizes(&self) -> BTreeMap<LogId, u64> {
+    fn parse_exported_log_sizes(&self) -> BTreeMap<LogId, u64> {
         let mut sizes = BTreeMap::new();
         for (log, size) in &self.sizes {
             if let Ok(log) = LogId::from_hex(log) {
@@ -110,7 +110,7 @@ impl ScheduledExport {
 
         // Continue where the last bundle ended. `sizes` counts the entries already exported from each log.
         let previous = self.load_position().unwrap_or_default();
-        let mut sizes = previous.parse_sizes();
+        let mut sizes = previous.parse_exported_log_sizes();
 
         let mut scope = self.service.build_scope(lifecycle.log.id, /* is_whole */ false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
@@ -154,7 +154,7 @@ impl ScheduledExport {
         let lifecycle = &self.service.lifecycle;
         let statement =
             ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
-        let signature = audit_bundle::sign_export(lifecycle, &statement, scope.created).map_err(|error| {
+        let signature = audit_bundle::sign_audit_bundle(lifecycle, &statement, scope.created).map_err(|error| {
             ServiceError::usage_error(format!("cannot sign the bundle: {error}")).with_hint("run `cresset doctor`")
         })?;
         bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
@@ -197,7 +197,7 @@ impl ScheduledExport {
     }
 }
 
-/// Leaves out past suspensions, and the rosters (member lists) before `first_roster`, which earlier bundles have.
+/// Leaves out all suspensions. Also leaves out the rosters before `first_roster`, which earlier bundles have.
 fn omit_membership_history(scope: &mut BundleScope, first_roster: u64) {
     scope.rosters.retain(|(version, _)| version.0 >= first_roster);
     scope.suspensions.clear();

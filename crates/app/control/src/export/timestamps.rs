@@ -22,5 +22,7 @@ pub fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(),
 pub fn list_timestamp_paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
     let prefix = format!("{DIRECTORY}/{log}/");
     let paths = store.cursors.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
-    Ok(paths.filter(|path| cresset_timestamp::parse_path(path).is_some_and(|(_, stamped)| stamped <= size)).collect())
+    Ok(paths
+        .filter(|path| cresset_timestamp::parse_response_path(path).is_some_and(|(_, stamped)| stamped <= size))
+        .collect())
 }

@@ -59,7 +59,7 @@ async fn handle_retry_withheld_history(
     let request: HistoryRetryRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let user = caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
-    block_in_place(|| control.history.retry_withheld())?;
+    block_in_place(|| control.history.restart_all_history_jobs())?;
     control.action_log.record_action(user, "decide again on withheld history".to_owned(), reason);
     handle_get_progress(State(control)).await
 }

@@ -14,17 +14,17 @@ pub(super) fn render_progress(progress: &HistoryProgress) -> String {
 
 /// One line for each recipient and origin.
 pub(crate) fn format_progress_lines(progress: &HistoryProgress) -> Vec<String> {
-    let mut lines = Vec::from_iter(progress.outgoing.iter().map(describe_outgoing));
+    let mut lines = Vec::from_iter(progress.outgoing.iter().map(describe_outgoing_history_progress));
     match &progress.obstacle {
         Some(obstacle) => lines.push(format!("waiting: {}", escape_untrusted(obstacle))),
         None if progress.running => lines.push("this hub is examining its earlier objects".to_owned()),
         None => {}
     }
-    lines.extend(progress.incoming.iter().map(describe_incoming));
+    lines.extend(progress.incoming.iter().map(describe_incoming_history_progress));
     lines
 }
 
-fn describe_outgoing(history: &OutgoingHistory) -> String {
+fn describe_outgoing_history_progress(history: &OutgoingHistory) -> String {
     let OutgoingHistory { to, sent, withheld, awaiting_approval, .. } = history;
     let group = history.group.as_deref().map(escape_untrusted);
     let scope = group.as_ref().map_or_else(|| "CLEAR and GREEN".to_owned(), |name| format!("group {name}"));
@@ -39,7 +39,7 @@ fn describe_outgoing(history: &OutgoingHistory) -> String {
     format!("to {to}, {scope} since {}: {sent} released, {withheld} withheld; {state}", format_utc_time(history.since))
 }
 
-fn describe_incoming(history: &IncomingHistory) -> String {
+fn describe_incoming_history_progress(history: &IncomingHistory) -> String {
     let IncomingHistory { from, received, .. } = history;
     match history.oldest.zip(history.last_arrival) {
         Some((oldest, last)) => {

@@ -22,11 +22,14 @@ pub struct ImpactArguments {
 }
 
 pub fn show_impact_report(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
-    output.print_success(&fetch_impact(client, arguments)?, render_impact)
+    output.print_success(&fetch_releases_made_to_hub(client, arguments)?, render_impact)
 }
 
 /// Fetches what was released to a hub since a given time.
-pub fn fetch_impact(client: &ControlClient, arguments: &ImpactArguments) -> Result<ImpactResponse, CommandError> {
+pub fn fetch_releases_made_to_hub(
+    client: &ControlClient,
+    arguments: &ImpactArguments,
+) -> Result<ImpactResponse, CommandError> {
     let query = QueryStringBuilder::from_parameter("hub", Some(&arguments.hub))
         .with_parameter("since", arguments.since.map(|time| time.0));
     Ok(client.get_with_query("/v1/impact", query)?)

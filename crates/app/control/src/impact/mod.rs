@@ -59,7 +59,7 @@ async fn handle_report_releases_to_hub(
         since: since.0,
 
         // Totals by sharing label and kind of personal data.
-        classes: impact.list_classes(),
+        classes: impact.list_totals_by_marking(),
         releases: impact.releases,
         unreadable: impact.unreadable,
         waiting,
@@ -81,7 +81,7 @@ struct ImpactTotals {
 
 impl ImpactTotals {
     /// Lists the totals for each marking, the strictest first.
-    fn list_classes(&self) -> Vec<ImpactClass> {
+    fn list_totals_by_marking(&self) -> Vec<ImpactClass> {
         let classes = self.classes.iter().rev().map(|(&(tlp, role), &(units, releases))| ImpactClass {
             tlp: tlp.to_string(),
             personal: personal_data_label(role).to_owned(),

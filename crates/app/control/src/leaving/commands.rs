@@ -96,13 +96,13 @@ fn render_dry_run(answer: &LeavingResponse, holds: &[RetainedObject]) -> String 
         "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
          legal grounds, and stated:\n{retained}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
          and its log at every other hub.\n{waiting}\nTo leave: cresset leave --confirm {domain} --reason TEXT --out FILE\n",
-        render_destroyed_data(answer),
+        render_data_leaving_would_destroy(answer),
         domain = answer.domain,
     )
 }
 
 /// Renders how much of each kind of data leaving would destroy.
-fn render_destroyed_data(answer: &LeavingResponse) -> String {
+fn render_data_leaving_would_destroy(answer: &LeavingResponse) -> String {
     let mut table = Table::new(2);
     for held in &answer.objects {
         table.add_row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);

@@ -183,7 +183,7 @@ fn render_row(object: &ListedObject) -> String {
         (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
     };
     let from = if object.own { "self" } else { &object.country };
-    let (from, title) = mark_imported_cells(
+    let (from, title) = format_origin_and_title_cells(
         from,
         object.imported_from.as_deref(),
         &title_with_exercise_marker(&title, object.exercise),
@@ -192,7 +192,7 @@ fn render_row(object: &ListedObject) -> String {
 }
 
 /// The FROM and TITLE cells. An imported object's origin is too wide for FROM, which gets a `*`, so it prefixes the title.
-pub(crate) fn mark_imported_cells(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
+pub(crate) fn format_origin_and_title_cells(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
     match imported_from {
         Some(origin) => (format!("{from}*"), format!("[from {origin}] {title}")),
         None => (from.to_owned(), title.to_owned()),

@@ -156,7 +156,7 @@ impl ObjectListService {
         let mut next = None;
         while !candidates.is_empty() {
             let page = self.catalog.changes_after(position, FEED_PAGE).newest_first().next_page()?;
-            next = self.fill_page(filter, &page.items, &mut candidates, &mut objects)?;
+            next = self.append_matching_objects_to_page(filter, &page.items, &mut candidates, &mut objects)?;
 
             // Stop when the response is full, or the period has no older changes.
             let has_older = page.more && page.next > oldest;
@@ -172,7 +172,7 @@ impl ObjectListService {
     /// Fills a page of the object list from a batch of the hub's change history, appending to `objects` each stored
     /// object that passes `filter`. Only `candidates` qualify, and each is removed from them once listed. Returns the
     /// cursor at which the next page starts, or `None` if the batch ran out first.
-    fn fill_page(
+    fn append_matching_objects_to_page(
         &self,
         filter: &ObjectListFilter,
         changes: &[Change],
@@ -240,7 +240,7 @@ impl ObjectListService {
         }
 
         // The tag filter comes last, because it needs the object's summary from the store.
-        let Some(change_kind) = self.classify_if_current(change)? else { return Ok(None) };
+        let Some(change_kind) = self.classify_change_unless_superseded(change)? else { return Ok(None) };
         let summary = if is_stored { self.catalog.load_summary(record)? } else { None };
 
         if is_stored && !self.passes_tag_filter(filter, change, summary.as_ref())? {
@@ -263,7 +263,7 @@ impl ObjectListService {
     }
 
     /// Returns the kind of a change, if it still describes the object's current state.
-    fn classify_if_current(&self, change: &Change) -> Result<Option<ObjectChange>, ServiceError> {
+    fn classify_change_unless_superseded(&self, change: &Change) -> Result<Option<ObjectChange>, ServiceError> {
         let object = &change.record.object;
         let (current, kind) = match (self.catalog.current_version(&object.uuid)?, change.kind) {
             (CurrentVersion::Live(live), ChangeKind::Stored) => (live.object, ObjectChange::Stored),

@@ -155,8 +155,8 @@ impl LogQueryService {
     pub(super) fn find_witnessing_states(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
         let log = LogConfirmations::load(&self.store, &self.log.membership.snapshot(), log)?;
 
-        let confirmed_by = log.confirming_states(index).map(|country| country.to_string()).collect();
-        Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
+        let confirmed_by = log.countries_confirming_leaf(index).map(|country| country.to_string()).collect();
+        Ok(Anchoring { level: log.client_facing_anchoring_level(index), confirmed_by, of: log.others })
     }
 
     pub(super) fn has_valid_inclusion_proof(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {

@@ -7,7 +7,7 @@ use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::{Anchoring, EvidenceResponse, LogEntriesResponse, TilesResponse};
 
-pub(crate) fn describe_anchoring(anchoring: &Anchoring) -> String {
+pub(crate) fn describe_log_witness_status(anchoring: &Anchoring) -> String {
     if anchoring.confirmed_by.is_empty() {
         return anchoring.level.to_string();
     }

@@ -6,7 +6,7 @@ use cresset_hub::publish::queued;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::ObjectResponse;
-use crate::log::text::describe_anchoring;
+use crate::log::text::describe_log_witness_status;
 
 const INPUTS_SHOWN_MAX: usize = 64;
 
@@ -53,7 +53,7 @@ fn render_metadata(answer: &ObjectResponse, file: Option<&[u8]>) -> String {
     }
 
     add_log_rows(&mut facts, answer);
-    add_input_rows(&mut facts, answer);
+    add_derived_from_rows(&mut facts, answer);
     facts.render()
 }
 
@@ -62,7 +62,7 @@ fn add_log_rows(facts: &mut Table, answer: &ObjectResponse) {
     let summary = &answer.summary;
     facts.add_row([
         "leaf",
-        &format!("{}, {}", format_leaf_position(&summary.leaf), describe_anchoring(&answer.anchoring)),
+        &format!("{}, {}", format_leaf_position(&summary.leaf), describe_log_witness_status(&answer.anchoring)),
     ]);
     if !answer.anchoring.confirmed_by.is_empty() {
         facts.add_row(["", "this confirms the log entry, not that they have the object"]);
@@ -72,7 +72,7 @@ fn add_log_rows(facts: &mut Table, answer: &ObjectResponse) {
 }
 
 /// Adds the first objects that this one was derived from, and counts the others.
-fn add_input_rows(facts: &mut Table, answer: &ObjectResponse) {
+fn add_derived_from_rows(facts: &mut Table, answer: &ObjectResponse) {
     for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
         let label = if position == 0 { "derived from" } else { "" };
         facts.add_row([label, &format!("{} version {}", input.uuid, input.version)]);

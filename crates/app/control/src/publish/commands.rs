@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::publish::{FileOutcome, exit_code, progress_exit_code};
+use cresset_api::output::publish::{FileOutcome, choose_pending_or_ok_code, exit_code};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
 use cresset_hub::config::UnreadTextAction;
 use cresset_hub::inputs::DerivationInputs;
@@ -84,11 +84,15 @@ fn publish_files(
     }
 
     let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_all_or_nothing };
-    send_and_report(&sender, batches, output)
+    send_batches_and_print_report(&sender, batches, output)
 }
 
 /// Sends the batches of files to the hub, prints what was published, and saves the plan of a dry run if asked to.
-fn send_and_report(sender: &BatchSender<'_>, batches: Vec<Range<usize>>, output: Output) -> CommandResult {
+fn send_batches_and_print_report(
+    sender: &BatchSender<'_>,
+    batches: Vec<Range<usize>>,
+    output: Output,
+) -> CommandResult {
     let BatchSender { documents, arguments, .. } = sender;
     let mut report = PublishCommandReport {
         answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
@@ -127,7 +131,7 @@ impl PublishCommandReport {
         }
         match exit_code(&self.answer) {
             // With `--matchable`, storing the objects without releasing them is a success.
-            ExitCode::NothingReleased if arguments.matchable => progress_exit_code(&self.answer),
+            ExitCode::NothingReleased if arguments.matchable => choose_pending_or_ok_code(&self.answer),
             code => code,
         }
     }
@@ -139,7 +143,7 @@ impl PublishCommandReport {
     }
 
     /// Merges the hub's response to one batch into the report.
-    fn add_batch(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
+    fn merge_batch_response(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
         // The response lists the objects in the order of the files.
         let mut objects = answer.objects.iter_mut();
         for document in sender.documents.files.get(batch).unwrap_or_default() {
@@ -197,7 +201,7 @@ impl BatchSender<'_> {
     ) -> Result<(), CommandError> {
         let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
         match self.send_batch(batch.clone(), self.arguments.dry_run) {
-            Ok(answer) => report.add_batch(answer, self, batch),
+            Ok(answer) => report.merge_batch_response(answer, self, batch),
 
             // Skipping a file would not help: there is no other, or the files are not to blame.
             Err(error) if is_only_file || !self.probe_whether_file_caused_error(&error) => return Err(error),
@@ -234,13 +238,13 @@ impl BatchSender<'_> {
         // The hub validates only one request atomically, so validate all batches with a dry run first.
         if batches.len() > 1 && !dry_run {
             for batch in &batches {
-                self.send_or_name_rejected_file(batch.clone(), /* dry_run */ true)?;
+                self.send_batch_identifying_rejected_file(batch.clone(), /* dry_run */ true)?;
             }
         }
 
         for batch in batches {
-            let answer = self.send_or_name_rejected_file(batch.clone(), dry_run)?;
-            report.add_batch(answer, self, batch);
+            let answer = self.send_batch_identifying_rejected_file(batch.clone(), dry_run)?;
+            report.merge_batch_response(answer, self, batch);
         }
         Ok(())
     }
@@ -269,7 +273,11 @@ impl BatchSender<'_> {
     }
 
     /// Like [`Self::send_batch`], but on error tries the files individually to name the first rejected one.
-    fn send_or_name_rejected_file(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
+    fn send_batch_identifying_rejected_file(
+        &self,
+        batch: Range<usize>,
+        dry_run: bool,
+    ) -> Result<PublishResponse, CommandError> {
         self.send_batch(batch.clone(), dry_run).map_err(|error| self.trace_error_to_file(batch, error))
     }
 

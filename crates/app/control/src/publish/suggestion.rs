@@ -34,7 +34,7 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
     if let Some(mode) = arguments.unread_text {
         options.push(format!("--unread-text {mode:?}").to_lowercase());
     }
-    options.extend(format_replaceable_options(suggested, arguments));
+    options.extend(format_options_missing_from_suggestion(suggested, arguments));
     for input in &arguments.derived_from {
         options.push(format!("--derived-from {}", quote_for_shell(input)));
     }
@@ -51,7 +51,7 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
 }
 
 /// Formats the user's options with a value, except those for which the hub suggests its own.
-fn format_replaceable_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
+fn format_options_missing_from_suggestion(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
     let replaceable = [
         ("--label", &arguments.label),
         ("--distribution", &arguments.distribution),

@@ -15,10 +15,10 @@ pub(crate) fn decide_or_prompt_for_hold(
 ) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = || dry_run || prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
-    files.iter().any(ValidatedFile::has_unrecognised_text) && decide_whether_to_hold(mode, is_terminal, agrees)
+    files.iter().any(ValidatedFile::has_unrecognised_text) && should_hold_unparsed_text(mode, is_terminal, agrees)
 }
 
-fn decide_whether_to_hold(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
+fn should_hold_unparsed_text(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
     match mode {
         None | Some(UnreadTextAction::Ask) if is_terminal => !agrees(),
         mode => mode.is_some_and(UnreadTextAction::needs_review_when_unattended),
@@ -53,11 +53,11 @@ mod tests {
     fn only_a_terminal_is_asked_and_a_script_is_warned_by_default() {
         let modes = [None, Some(UnreadTextAction::Ask), Some(UnreadTextAction::Hold), Some(UnreadTextAction::Warn)];
         assert_eq!(
-            modes.map(|mode| decide_whether_to_hold(mode, false, || panic!("asked"))),
+            modes.map(|mode| should_hold_unparsed_text(mode, false, || panic!("asked"))),
             [false, true, true, false]
         );
-        assert_eq!(modes.map(|mode| decide_whether_to_hold(mode, true, || true)), [false, false, true, false]);
-        assert_eq!(modes.map(|mode| decide_whether_to_hold(mode, true, || false)), [true, true, true, false]);
+        assert_eq!(modes.map(|mode| should_hold_unparsed_text(mode, true, || true)), [false, false, true, false]);
+        assert_eq!(modes.map(|mode| should_hold_unparsed_text(mode, true, || false)), [true, true, true, false]);
     }
 
     #[test]

@@ -56,8 +56,10 @@ impl ReviewService {
 
         // Prepare it for publishing like any incoming document, except that the answer has already applied the label.
         let without_label = IntakeOptions { label: None, ..options };
-        let (native, parameters) =
-            self.publisher.run_intake(corrected.native, without_label, caller.uid, own.order.clone()).await?;
+        let (native, parameters) = self
+            .publisher
+            .normalise_document_and_pin_inputs(corrected.native, without_label, caller.uid, own.order.clone())
+            .await?;
 
         // The reviewer may ask for the corrected document instead of a publish.
         if request.document {
@@ -68,7 +70,7 @@ impl ReviewService {
         }
 
         // The release records what was overridden by hand, and by whom.
-        let version = choose_version(format, &native, version)?;
+        let version = read_document_version_with_minimum(format, &native, version)?;
         let parameters = merge_overrides_into_parameters(parameters, own, version, options, request.false_alarm, uid);
         let published = self.save_answers_and_release(&answers, native, parameters, caller).await?;
         self.record_review_action(uid, reason, &describe_answer(&request), &case);
@@ -129,7 +131,9 @@ impl ReviewService {
     ) -> Result<(), ServiceError> {
         let publisher = self.publisher.clone();
         let answered = case.uuid;
-        let released = cresset_tasks::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
+        let released =
+            cresset_tasks::spawn_blocking(move || markings.publish_documents_awaiting_answers(&publisher, &answered))
+                .await;
         released.map_err(|_| ServiceError::internal("the publishing task ended unexpectedly"))??;
         Ok(())
     }
@@ -223,7 +227,7 @@ fn merge_overrides_into_parameters(
 }
 
 /// Returns the version that a document states, raised to at least `min_version`.
-fn choose_version(
+fn read_document_version_with_minimum(
     format: &dyn Format,
     native: &[u8],
     min_version: ObjectVersion,

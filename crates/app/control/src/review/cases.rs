@@ -53,7 +53,7 @@ impl ReviewService {
                 let format = self.publisher.find_format(own.order.media_type.as_deref());
                 let parsed = publish::parse_single_object_with_warnings(&self.publisher, format, &native)?;
                 ReviewCaseDetails {
-                    units: list_questioned_units(format.schema(), own, &parsed.object),
+                    units: list_units_with_review_questions(format.schema(), own, &parsed.object),
                     advice: suggest_actions_for_own_case(format, id, own, &parsed, &native),
                     native,
                 }
@@ -175,7 +175,8 @@ impl ReviewService {
     /// Records an object's sightings, which take effect when the object is admitted.
     fn record_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let reported = sightings::extract_received(record.origin, self.log.now(), &self.open_stored_view(case)?);
+        let reported =
+            sightings::extract_received_sightings(record.origin, self.log.now(), &self.open_stored_view(case)?);
         Ok(sightings::add(&self.store, &reported).map(drop)?)
     }
 
@@ -253,14 +254,14 @@ impl ReviewService {
         };
 
         match case {
-            ReviewQueueCase::Received(received) => self.add_received_details(&mut summary, received),
-            ReviewQueueCase::Own(own) => Self::add_own_details(&mut summary, own),
+            ReviewQueueCase::Received(received) => self.add_sender_and_hold_reason(&mut summary, received),
+            ReviewQueueCase::Own(own) => Self::add_source_and_open_questions(&mut summary, own),
         }
         summary
     }
 
     /// Adds the sender of another hub's object, and why it is held.
-    fn add_received_details(&self, summary: &mut CaseSummary, received: &ReceivedCase) {
+    fn add_sender_and_hold_reason(&self, summary: &mut CaseSummary, received: &ReceivedCase) {
         summary.kind = "received".to_owned();
         summary.reason = received.reason.code().to_owned();
         summary.words.clone_from(&received.words);
@@ -282,7 +283,7 @@ impl ReviewService {
     }
 
     /// Adds the source of one of this hub's objects, and its open questions.
-    fn add_own_details(summary: &mut CaseSummary, own: &LocalReviewCase) {
+    fn add_source_and_open_questions(summary: &mut CaseSummary, own: &LocalReviewCase) {
         let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
         let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
 
@@ -301,7 +302,7 @@ impl ReviewService {
     }
 }
 
-fn list_questioned_units(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -> Vec<CaseUnit> {
+fn list_units_with_review_questions(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -> Vec<CaseUnit> {
     let asked = own.questions.iter().flat_map(|question| {
         object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
             unit: label_unit(position as usize, &unit),

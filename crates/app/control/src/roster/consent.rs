@@ -97,7 +97,7 @@ fn validate_proposed_roster(
             format!("this hub is not active in roster version {}, so it cannot consent", current_roster.version());
         return Err(ServiceError::usage_error(message));
     }
-    let proposed = log.membership.check_unsigned(body, log.now());
+    let proposed = log.membership.validate_unsigned_roster(body, log.now());
     let version = proposed.map_err(ServiceError::integrity_error)?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {

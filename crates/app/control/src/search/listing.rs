@@ -94,13 +94,14 @@ impl BlockListExplainer {
             IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(request.min_score);
 
         // Start with what is known about each value itself: whether it is protected as benign.
-        let mut explanations: Vec<_> = found.iter().map(|sought| Self::start_explanation(sought, &guard)).collect();
+        let mut explanations: Vec<_> =
+            found.iter().map(|sought| Self::create_explanation_without_reports(sought, &guard)).collect();
         self.add_verdicts_for_all_objects(&reader, &assessor, &found, &mut explanations)?;
         Ok(BlockListExplainResponse { explanations })
     }
 
     /// Creates a value's explanation, without any reports yet.
-    fn start_explanation(sought: &ValueSearchResult, guard: &Guard) -> BlockListExplanation {
+    fn create_explanation_without_reports(sought: &ValueSearchResult, guard: &Guard) -> BlockListExplanation {
         let benign_reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
         BlockListExplanation {
             value: sought.value.clone(),
@@ -122,7 +123,7 @@ impl BlockListExplainer {
             let Some(object) = self.load_indicators_with_visibility(reader, uuid)? else { continue };
             for index in indices {
                 let Some(explanation) = explanations.get_mut(index) else { continue };
-                self.add_verdicts(explanation, assessor, &object, country, uuid)?;
+                self.add_block_list_verdicts(explanation, assessor, &object, country, uuid)?;
             }
         }
         Ok(())
@@ -131,7 +132,7 @@ impl BlockListExplainer {
     /// Adds one object's part to the explanation of why a value is, or is not, in the block lists. Each matching
     /// indicator (reported sign of an attack) gets a verdict, up to a limit, attributed to `country` and `uuid`.
     /// Also sets `explanation.listed` if one of them blocks the whole value.
-    fn add_verdicts(
+    fn add_block_list_verdicts(
         &self,
         explanation: &mut BlockListExplanation,
         assessor: &IndicatorAssessor<'_>,

@@ -50,17 +50,19 @@ pub struct ValueSearchService {
 type RouteState = State<ValueSearchService>;
 
 pub(crate) fn build_router(service: ValueSearchService) -> Router {
-    Router::new().route("/v1/search", get(handle_search_one).post(handle_search_many)).with_state(service)
+    Router::new()
+        .route("/v1/search", get(handle_single_value_search).post(handle_multi_value_search))
+        .with_state(service)
 }
 
-async fn handle_search_one(
+async fn handle_single_value_search(
     State(control): RouteState,
     Params(query): Params<SearchQuery>,
 ) -> ApiResult<SearchResponse> {
     search(&control, ValueSearchRequest { values: vec![query.q], limit: query.limit })
 }
 
-async fn handle_search_many(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
+async fn handle_multi_value_search(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
     search(&control, read_json(body, ORDER_BYTES_MAX).await?)
 }
 
@@ -95,11 +97,11 @@ impl ValueSearchService {
         if request.values.iter().any(|value| value.trim().is_empty()) {
             return Err(ServiceError::usage_error("cannot search for an empty value"));
         }
-        cresset_tasks::block_in_place(|| self.find_values(request))
+        cresset_tasks::block_in_place(|| self.find_objects_containing_values(request))
     }
 
     /// Finds the newest objects that contain each value, and the hubs that reported it. Blocks the thread.
-    fn find_values(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
+    fn find_objects_containing_values(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
         let limit = request.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
         let sought: Vec<SearchValue> = request.values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
@@ -108,7 +110,7 @@ impl ValueSearchService {
         // The index only yields candidates, so each is opened and compared.
         let found =
             self.catalog.find_matches_per_value(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
-                self.match_records(records, &any_of, matcher).map(Some)
+                self.find_value_matches_in_objects(records, &any_of, matcher).map(Some)
             })?;
 
         let mut values = Vec::with_capacity(found.len());
@@ -141,7 +143,7 @@ impl ValueSearchService {
     }
 
     /// Returns the matches in all of these objects, each with the index of the searched value.
-    fn match_records(
+    fn find_value_matches_in_objects(
         &self,
         records: Vec<ObjectRecord>,
         any_of: &[SearchTerm],
@@ -149,7 +151,7 @@ impl ValueSearchService {
     ) -> Result<Vec<(usize, ObjectMatch)>, StoreError> {
         let mut results = Vec::new();
         for record in records {
-            for (value_index, content) in self.match_content(&record, any_of, matcher)? {
+            for (value_index, content) in self.find_value_matches_in_object(&record, any_of, matcher)? {
                 results.push((value_index, (record.clone(), content)));
             }
         }
@@ -175,7 +177,7 @@ impl ValueSearchService {
     }
 
     /// Opens an object, and returns a match for each searched value that it contains, with that value's index.
-    fn match_content(
+    fn find_value_matches_in_object(
         &self,
         record: &ObjectRecord,
         any_of: &[SearchTerm],

@@ -11,7 +11,7 @@ use cresset_hub::text::{
 };
 
 use super::types::{BlockListExplanation, FoundObject, ValueSearchResult, ValueSearchResults};
-use crate::log::text::describe_anchoring;
+use crate::log::text::describe_log_witness_status;
 
 /// Renders the search results.
 pub fn render_results(answer: &ValueSearchResults) -> String {
@@ -70,7 +70,7 @@ fn render_object(found: &FoundObject) -> String {
     }
     facts.add_row(["reported", &(format_utc_day(found.reported_at) + if found.undated { UNDATED } else { "" })]);
     facts.add_row(["here since", &format_utc_time(summary.stored_at)]);
-    facts.add_row(["anchored", &describe_anchoring(&found.anchoring)]);
+    facts.add_row(["anchored", &describe_log_witness_status(&found.anchoring)]);
     for unit in &found.units {
         let label = format!("{}  {}  {}", unit.unit.label, normalise_tlp_label(&unit.unit.tlp), unit.value);
         facts.add_row([&format!("#{}", unit.unit.position), &label]);

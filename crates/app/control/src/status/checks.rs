@@ -157,7 +157,7 @@ fn format_clock_offset(offset: i64) -> String {
 }
 
 /// Warns of direct deliveries that make no progress.
-pub fn check_deliveries(waiting: &QueuedObjects) -> Option<Finding> {
+pub fn build_stalled_delivery_warning(waiting: &QueuedObjects) -> Option<Finding> {
     let remedy = match waiting.to.reason {
         QueueReason::Sending => return None,
         QueueReason::NotAccepted => CALL,

@@ -36,7 +36,8 @@ pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId,
 
 /// The expiry of a DER certificate; `None` if it is invalid.
 pub fn parse_certificate_deadline(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
-    CertificateValidity::from_der(der).map(|life| Deadline::new(kind, subject, life.until).with_issue_date(life.from))
+    CertificateValidity::from_der(der)
+        .map(|life| Deadline::new(kind, subject, life.until).limit_warnings_by_certificate_lifetime(life.from))
 }
 
 /// The certificates that the HTTPS listeners present; `None` for a listener without TLS.
@@ -69,7 +70,7 @@ pub(super) fn collect_current_deadlines(lifecycle: &LifecycleService) -> Vec<Dea
     if let Some(own) = all.iter_mut().find(|one| one.kind == DeadlineKind::Certificate && one.at != in_use.0) {
         *own = Deadline::new(own.kind, &own.subject, in_use);
     }
-    if let Some(desk) = lifecycle.renewal.last_desk_probe().filter(|desk| desk.error.is_some()) {
+    if let Some(desk) = lifecycle.renewal.last_issuer_poll_result().filter(|desk| desk.error.is_some()) {
         let deadline = Deadline::new(DeadlineKind::IssuingService, &desk.address, in_use);
         all.push(Deadline { cause: desk.error, ..deadline });
     }

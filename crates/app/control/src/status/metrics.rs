@@ -130,7 +130,7 @@ impl StatusService {
             writer_outstanding: writer.outstanding as u64,
             outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
-            deferred: self.count_deferred_objects(),
+            deferred: self.count_objects_needing_newer_software(),
             patches_waiting: self.list_stalled_patches().len() as u64,
             received: self.ingest.received.load(Ordering::Relaxed),
             store: self.store.counts(),

@@ -204,7 +204,7 @@ impl StatusService {
         let objects = self.store.objects.object_count(COUNTED_MAX)?;
         let outbox = self.store.queues.delivery_count(COUNTED_MAX)?;
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
-        let deferred = self.count_deferred_objects();
+        let deferred = self.count_objects_needing_newer_software();
         let counts = [
             (CappedCount::Objects, objects),
             (CappedCount::Outbox, outbox),
@@ -271,7 +271,7 @@ impl StatusService {
             queued,
             deadlines,
             disk: self.disk.assess_disk_state(),
-            database: self.lease.as_ref().map(describe_lease),
+            database: self.lease.as_ref().map(describe_database_writer_lease),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
     }
@@ -286,7 +286,7 @@ struct MirrorProgress {
     log_status: Option<MirroredLogStatus>,
 }
 
-fn describe_lease(lease: &Lease) -> String {
+fn describe_database_writer_lease(lease: &Lease) -> String {
     format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host())
 }
 

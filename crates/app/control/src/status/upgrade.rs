@@ -18,7 +18,7 @@ impl StatusService {
     }
 
     /// Counts received objects that only a newer Cresset version can read. Database errors are reported elsewhere.
-    pub fn count_deferred_objects(&self) -> u64 {
+    pub fn count_objects_needing_newer_software(&self) -> u64 {
         self.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
     }
 
@@ -47,7 +47,7 @@ impl StatusService {
         }
 
         // Objects have arrived that only a newer program can read.
-        let deferred = self.count_deferred_objects();
+        let deferred = self.count_objects_needing_newer_software();
         if deferred > 0 {
             warnings.push(format!(
                 "objects of other hubs that this version cannot read: {deferred}; upgrade Cresset, which tries them again"

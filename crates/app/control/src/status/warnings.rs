@@ -15,7 +15,7 @@ use cresset_provenance::postgres::Lease;
 
 use super::types::QueuedObjects;
 use super::{StatusService, checks, targets};
-use crate::disk::describe_missing_attachments;
+use crate::disk::describe_missing_attachments_and_remedy;
 
 impl StatusService {
     /// Lists all warnings for `cresset status`, most severe first. It adds those that only operators get to the
@@ -31,7 +31,7 @@ impl StatusService {
         // Check the connections to the other hubs, and the deliveries that wait for them.
         let peers = self.list_peers();
         let mut findings = checks::check_connections(&peers.peers);
-        findings.extend(queued.iter().filter_map(checks::check_deliveries));
+        findings.extend(queued.iter().filter_map(checks::build_stalled_delivery_warning));
 
         // These are for operators only: the console checks them separately, or must not show them.
         let mut operator_warnings: Vec<String> =
@@ -71,7 +71,7 @@ impl StatusService {
         {
             warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
         }
-        warnings.extend(describe_rescue_roster(&snapshot));
+        warnings.extend(describe_roster_approved_without_quorum(&snapshot));
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
         warnings.extend(self.list_upgrade_warnings());
         warnings.extend(self.list_stalled_patch_warnings());
@@ -124,7 +124,9 @@ impl StatusService {
     /// Warnings about data that is lost, and about erased data that is still on disk.
     fn collect_storage_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.disk.format_unreadable_warning());
-        if let Some((finding, remedy)) = describe_missing_attachments(self.disk.attachments.missing_file_count()) {
+        if let Some((finding, remedy)) =
+            describe_missing_attachments_and_remedy(self.disk.attachments.missing_file_count())
+        {
             warnings.push(format!("{finding}: {remedy}"));
         }
         if let Some(cause) = self.lease.as_ref().and_then(Lease::scrub_failure) {
@@ -135,7 +137,7 @@ impl StatusService {
 }
 
 /// Warns if the roster in force was approved without the officers' quorum.
-fn describe_rescue_roster(snapshot: &MembershipSnapshot) -> Option<String> {
+fn describe_roster_approved_without_quorum(snapshot: &MembershipSnapshot) -> Option<String> {
     snapshot.roster.signed().rescue.as_ref()?;
     Some(format!(
         "roster version {} was approved by the hubs and the root key without the old quorum; ask the officers for the next version at once",

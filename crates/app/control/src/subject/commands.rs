@@ -172,7 +172,7 @@ fn erase_or_rectify(
     print_plan(&found, rest, output);
 
     // Besides shared objects, other stored items may hold the value. Ask first, unless `--yes` was given.
-    let (objects, items) = select_targets(&found, rest);
+    let (objects, items) = select_objects_and_items(&found, rest);
     let has_work = !objects.is_empty() || !items.is_empty();
     if has_work && !change.yes && !ask_for_confirmation() {
         output.print(&SubjectChangeReport { found, done: None }, |_| "\nNothing was changed.".to_owned());
@@ -207,7 +207,7 @@ fn print_plan(found: &SubjectSearchResults, rest: &RemainderAction, output: Outp
 }
 
 /// Returns the UUIDs of the objects to change, and the other items to change.
-fn select_targets<'f>(
+fn select_objects_and_items<'f>(
     found: &'f SubjectSearchResults,
     rest: &RemainderAction,
 ) -> (Vec<&'f String>, &'f [SubjectDataItem]) {

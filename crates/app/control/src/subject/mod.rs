@@ -56,7 +56,7 @@ async fn handle_unsuppress_value(
     body: Body,
 ) -> ApiResult<OperatorActionRecord> {
     let request: SubjectAllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || control.allow_value_again(caller, &request)).await?))
+    Ok(Json(run_blocking(move || control.remove_value_from_suppression_list(caller, &request)).await?))
 }
 
 impl SubjectRequests {
@@ -103,14 +103,14 @@ impl SubjectRequests {
     }
 
     /// Removes a value from the suppression list, and records the operator.
-    fn allow_value_again(
+    fn remove_value_from_suppression_list(
         &self,
         caller: Caller,
         request: &SubjectAllowRequest,
     ) -> Result<OperatorActionRecord, ServiceError> {
         let uid = caller.require_uid()?;
         let reason = validate_operator_reason(request.reason.clone())?;
-        self.subjects.allow_value(request)?;
+        self.subjects.lift_value_suppression(request)?;
         Ok(self.action_log.record_action(uid, "allow an erased value again".to_owned(), reason))
     }
 }

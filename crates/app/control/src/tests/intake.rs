@@ -193,7 +193,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
             .is_some()
     );
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
     let stored = hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let record = record_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = Overrides::of_record(&record).unwrap();

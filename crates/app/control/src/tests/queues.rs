@@ -226,10 +226,10 @@ async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
     assert_ne!(first.id, second.id);
     let alone = alone.restart().await;
     let hub = &alone.control;
-    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
     assert_eq!((released(hub), hub.holds.list_holds().unwrap().holds.len()), (vec![], 1));
     alone.pass(300);
-    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
     assert_eq!((released(hub), hub.holds.list_holds().unwrap().holds.len()), (vec![2], 0));
     // An alert does not wait.
     let urgent = PublishQuery { lane: Lane::Urgent, ..PublishQuery::default() };
@@ -247,7 +247,7 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
         .apply_emergency_request(BOB, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() })
         .unwrap();
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
     let held = hub.holds.list_holds().unwrap().holds.remove(0);
     let reason = held.refused.unwrap();
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
@@ -256,7 +256,7 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     hub.action_log
         .apply_emergency_request(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() })
         .unwrap();
-    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
     assert!(released(hub).is_empty());
 }
 
@@ -268,7 +268,7 @@ async fn a_publish_on_hold_does_not_go_out_hours_late() {
     let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
     hub.publishing.publish(ALICE, green(1), held).await.unwrap();
     alone.pass(60 + 3_601);
-    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
     let held = hub.holds.list_holds().unwrap().holds.remove(0);
     assert!(held.refused.unwrap().contains("more than an hour ago") && released(hub).is_empty());
 }

@@ -280,7 +280,7 @@ impl WithdrawalService {
     pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
         let open = self.merge_cases_by_object(self.withdrawals.list_open_cases()?.into_iter())?;
         let overdue = self.withdrawals.list_pending_records()?.iter().filter(|recall| self.is_overdue(recall)).count();
-        let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_person()).count();
+        let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_operator_confirmation()).count();
         Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
     }
 

@@ -151,13 +151,16 @@ fn render_received_withdrawals(withdrawals: &[ReceivedWithdrawal]) -> Vec<String
         .for_each(|one| table.add_row([&one.object, &one.country, &one.class, &describe_copy(&one.here)]));
     let mut parts =
         Vec::from_iter((!withdrawals.is_empty()).then(|| format!("Withdrawn by other hubs\n{}", table.render())));
-    if let Some(mass) = withdrawals.iter().find(|one| one.mass && one.here.awaits_person()) {
+    if let Some(mass) = withdrawals.iter().find(|one| one.mass && one.here.awaits_operator_confirmation()) {
         parts.push(format!(
             "{0} has withdrawn unusually many objects; its key may be stolen. Call that hub, and then:\n  \
              cresset withdrawals confirm --from {0}\n",
             mass.domain
         ));
-    } else if withdrawals.iter().any(|one| one.here.awaits_person() || one.here.state == CopyState::Scheduled) {
+    } else if withdrawals
+        .iter()
+        .any(|one| one.here.awaits_operator_confirmation() || one.here.state == CopyState::Scheduled)
+    {
         let commands = "Destroy one now: cresset withdrawals confirm UUID\nKeep one:        cresset legal-hold add UUID --ground TEXT\n";
         parts.push(commands.to_owned());
     }

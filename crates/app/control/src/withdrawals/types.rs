@@ -205,7 +205,7 @@ impl CopyStatus {
         Self { state, destruction, ground }
     }
 
-    pub fn awaits_person(&self) -> bool {
+    pub fn awaits_operator_confirmation(&self) -> bool {
         self.state == CopyState::AwaitsPerson
     }
 }
@@ -213,7 +213,9 @@ impl CopyStatus {
 impl WithdrawalsResponse {
     pub fn new(own: Vec<OwnWithdrawal>, omitted: usize, mut received: Vec<ReceivedWithdrawal>, limit: usize) -> Self {
         let omitted = omitted + received.len().saturating_sub(limit);
-        received.sort_by_key(|withdrawal| std::cmp::Reverse((withdrawal.here.awaits_person(), withdrawal.at)));
+        received.sort_by_key(|withdrawal| {
+            std::cmp::Reverse((withdrawal.here.awaits_operator_confirmation(), withdrawal.at))
+        });
         received.truncate(limit);
         let unseen_channels = UNSEEN_CHANNELS.map(str::to_owned).into();
         Self { own, received, omitted, unseen_channels, misp_servers: Vec::new() }

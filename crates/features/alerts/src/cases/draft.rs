@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use super::forms::NoteForm;
 use super::identity::{ADDITION_TITLE, NOTE_TITLE, derive_element_id, is_case, new_note_id};
-use super::labels::build_label_fields;
+use super::labels::build_tag_and_distribution_fields;
 use super::notes::read_timeline_entries;
 use super::views::TimelineEntry;
 use crate::compose::AlertFormParser;
@@ -71,7 +71,8 @@ impl AlertService {
         let note = self.resolve_note_form(reader, form)?;
 
         // The author may raise the inherited label, but not lower it.
-        let NoteBasis { marking, holders, inputs, part_markings } = self.load_note_basis(reader, &note)?;
+        let NoteBasis { marking, holders, inputs, part_markings } =
+            self.load_restrictions_inherited_by_note(reader, &note)?;
         if note.label.is_some_and(|label| label < marking.tlp) {
             return Err(FieldErrors::of("label", format!("is weaker than the inherited {}", marking.tlp)).into());
         }
@@ -89,10 +90,10 @@ impl AlertService {
         let listed_hubs = self.list_hubs_for_marking(&note, &marking, label, &recipients)?;
 
         // If the text could quote a more restricted part of the object, the author must have chosen a label.
-        self.check_label_confirmed(&note, &marking, &part_markings)?;
+        self.require_label_if_parts_stricter(&note, &marking, &part_markings)?;
 
         // Write the note as a MISP event, with the stricter of the inherited and the chosen label.
-        let mut event = build_label_fields(&raise_tlp(&marking, label), &listed_hubs);
+        let mut event = build_tag_and_distribution_fields(&raise_tlp(&marking, label), &listed_hubs);
         self.add_note_fields(&mut event, &note, &id, created);
         let mut draft = self.build_addressed_draft(&event.into(), &recipients);
 
@@ -102,17 +103,21 @@ impl AlertService {
     }
 
     /// Opens the objects that a note names, and combines their limits.
-    fn load_note_basis(&self, reader: &Reader<'_>, note: &ParsedNote<'_>) -> Result<NoteBasis, AlertError> {
+    fn load_restrictions_inherited_by_note(
+        &self,
+        reader: &Reader<'_>,
+        note: &ParsedNote<'_>,
+    ) -> Result<NoteBasis, AlertError> {
         let subject = open_annotatable_object(reader, "about", &note.about)?;
         let InheritedLimits { mut marking, mut holders } =
-            self.compute_inherited_limits("about", &subject, note.text)?;
+            self.compute_inherited_marking_and_recipients("about", &subject, note.text)?;
         let mut inputs = vec![subject.handle().as_input()];
         let mut part_markings = Vec::from_iter(subject.view().units().markings().cloned());
 
         // An addition to a case also inherits the limits of the added object.
         if let Some(object) = &note.object {
             let added = open_annotatable_object(reader, "object", object)?;
-            let limits = self.compute_inherited_limits("object", &added, note.text)?;
+            let limits = self.compute_inherited_marking_and_recipients("object", &added, note.text)?;
             marking = marking.merge(&limits.marking);
             holders.retain(|hub| limits.holders.contains(hub));
             inputs.push(added.handle().as_input());
@@ -188,7 +193,7 @@ impl AlertService {
     }
 
     /// Requires an explicit label if the note's text could quote a part that is marked more strictly than the note.
-    fn check_label_confirmed(
+    fn require_label_if_parts_stricter(
         &self,
         note: &ParsedNote<'_>,
         marking: &Marking,
@@ -198,7 +203,7 @@ impl AlertService {
             return Ok(());
         }
 
-        if parts.iter().any(|part| is_stricter(part, marking, UnixSeconds(self.now()))) {
+        if parts.iter().any(|part| is_part_stricter_than_note(part, marking, UnixSeconds(self.now()))) {
             let reason = format!(
                 "the object has parts that the recipients may not have; choose {} or a stricter label to confirm that the \
                  text quotes none",
@@ -258,7 +263,7 @@ impl AlertService {
     ///
     /// A text may quote any part of the object, so it is marked like the strictest one, and goes only to the hubs
     /// that have that.
-    fn compute_inherited_limits(
+    fn compute_inherited_marking_and_recipients(
         &self,
         field: &str,
         object: &AuthorisedView,
@@ -268,7 +273,7 @@ impl AlertService {
         let container = units.first().ok_or_else(|| no_such_object_error(field))?.marking.clone();
         let visible_tlp = object.grant().strictest_tlp();
 
-        let holders = self.find_holder_labels(field, object)?;
+        let holders = self.find_strictest_tlp_per_holder(field, object)?;
 
         // A label above what the author sees would reveal that hidden parts exist.
         let quotable_tlp = if text.is_empty() { container.tlp } else { visible_tlp };
@@ -278,7 +283,11 @@ impl AlertService {
     }
 
     /// Maps each member that holds `object` to the strictest label that it has. Only the publisher knows that exactly.
-    fn find_holder_labels(&self, field: &str, object: &AuthorisedView) -> Result<BTreeMap<HubId, Tlp>, AlertError> {
+    fn find_strictest_tlp_per_holder(
+        &self,
+        field: &str,
+        object: &AuthorisedView,
+    ) -> Result<BTreeMap<HubId, Tlp>, AlertError> {
         let handle = object.handle();
         let mut holders = if self.is_published_here(handle) {
             self.publisher.find_unit_recipients(&handle.object.uuid, None)?
@@ -363,7 +372,7 @@ fn allows_hub(marking: &Marking, hub: &HubId) -> bool {
 }
 
 /// Whether a part of an object has a restriction that a note with this marking would not pass on.
-fn is_stricter(part: &Marking, note: &Marking, now: UnixSeconds) -> bool {
+fn is_part_stricter_than_note(part: &Marking, note: &Marking, now: UnixSeconds) -> bool {
     // A note's tags cannot state whom a value identifies.
     let note = MarkingClass { identifier_role: IdentifierRole::Attacker, ..MarkingClass::from(note) };
     !may_quote(&note, &MarkingClass::from(part), now)

@@ -17,7 +17,7 @@ pub fn format_hubs_tag(hubs: &BTreeSet<HubId>) -> String {
 }
 
 /// The fields that give an event `marking`, and keep it among `hubs` whatever recipients are chosen later.
-pub(super) fn build_label_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<String, Value> {
+pub(super) fn build_tag_and_distribution_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<String, Value> {
     let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned(), format_hubs_tag(hubs)];
     if marking.strip_attribution {
         tags.push("tlp:ex:chr".to_owned());
@@ -98,7 +98,7 @@ mod tests {
             ..HandlingRules::new(Tlp::AmberStrict)
         })
         .unwrap();
-        let mut event = build_label_fields(&marking, &hubs);
+        let mut event = build_tag_and_distribution_fields(&marking, &hubs);
         event.insert("uuid".into(), ObjectUuid([1; 16]).hyphenated().into());
         event.insert("info".into(), "Note".into());
         assert_eq!(MispFormat.parse(json!({ "Event": event }).to_string().as_bytes()).unwrap().marking, marking);

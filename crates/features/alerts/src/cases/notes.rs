@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::identity::{ADDITION_TITLE, NOTE_TITLE, is_case};
 use super::views::{LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
-use crate::service::is_from_transfer;
+use crate::service::is_imported_from_other_consortium;
 use crate::views::HubName;
 
 /// Maximum number of entries about one object, and on one time line.
@@ -75,9 +75,9 @@ pub fn find_annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Resu
     if !is_annotation_event(&id) {
         return Ok(None);
     }
-    let Some(event) = rebuild_event(note).filter(is_single_note_or_addition) else { return Ok(None) };
+    let Some(event) = rebuild_visible_misp_event(note).filter(is_single_note_or_addition) else { return Ok(None) };
 
-    let mut elements = iter_live_elements(&event, "Note").chain(iter_live_elements(&event, "Relationship"));
+    let mut elements = iter_undeleted_elements(&event, "Note").chain(iter_undeleted_elements(&event, "Relationship"));
     let named = elements.find_map(|element| parse_uuid_field(element, "object_uuid"));
     let about = named.filter(|about| !is_annotation_event(about) && annotation_events(Some(about)).contains(&id));
     let Some(about) = about else { return Ok(None) };
@@ -121,7 +121,7 @@ pub(super) fn find_visible_object(reader: &Reader<'_>, id: &ObjectUuid) -> Resul
 }
 
 /// The visible fields of a MISP event.
-pub(super) fn rebuild_event(opened: &AuthorisedView) -> Option<Value> {
+pub(super) fn rebuild_visible_misp_event(opened: &AuthorisedView) -> Option<Value> {
     let handle = opened.handle();
     if handle.media_type() != Some(MISP_MEDIA_TYPE) || handle.units > UNITS_MAX {
         return None;
@@ -130,7 +130,7 @@ pub(super) fn rebuild_event(opened: &AuthorisedView) -> Option<Value> {
     Some(document.get_mut("Event").map(Value::take).unwrap_or(document))
 }
 
-pub(super) fn iter_live_elements<'v>(event: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+pub(super) fn iter_undeleted_elements<'v>(event: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
     let all = event.get(key).and_then(Value::as_array).into_iter().flatten();
     all.filter(|member| !is_true(member.get("deleted")))
 }
@@ -153,7 +153,7 @@ pub(super) fn read_timeline_entries(
     opened: &AuthorisedView,
 ) -> Result<Vec<TimelineEntry>, ServiceError> {
     // `opened` holds the parts of the event that this reader may see. Put them back together as JSON.
-    let Some(event) = rebuild_event(opened) else { return Ok(Vec::new()) };
+    let Some(event) = rebuild_visible_misp_event(opened) else { return Ok(Vec::new()) };
     let mut notes = iter_elements_about(&event, "Note", about).filter(|note| !get_text(note, "note").is_empty());
     let mut entries = Vec::new();
 
@@ -162,7 +162,7 @@ pub(super) fn read_timeline_entries(
         for link in iter_elements_about(&event, "Relationship", about).take(ENTRIES_MAX) {
             // Only in an event made for one addition does the note belong to the relationship.
             let comment = if is_single_note_or_addition(&event) { notes.next() } else { None };
-            entries.extend(read_addition_entry(hub, reader, opened, &event, link, comment)?);
+            entries.extend(build_entry_for_linked_object(hub, reader, opened, &event, link, comment)?);
         }
     }
 
@@ -175,7 +175,7 @@ pub(super) fn read_timeline_entries(
 
 /// Builds the entry for a `link` that adds an object to a case. Returns `None` if the reader may not see the object,
 /// so that its `comment` is hidden too.
-fn read_addition_entry(
+fn build_entry_for_linked_object(
     hub: &HubInfo,
     reader: &Reader<'_>,
     opened: &AuthorisedView,
@@ -195,7 +195,7 @@ fn iter_elements_about<'v>(
     key: &str,
     about: &'v ObjectUuid,
 ) -> impl Iterator<Item = &'v Value> + use<'v> {
-    iter_live_elements(event, key)
+    iter_undeleted_elements(event, key)
         .filter(move |element| parse_uuid_field(element, "object_uuid").as_ref() == Some(about))
 }
 
@@ -215,7 +215,7 @@ fn build_timeline_entry(
     let grant = opened.grant();
 
     // An event that this hub only imported is not its own.
-    let own = handle.origin == hub.id() && !is_from_transfer(opened);
+    let own = handle.origin == hub.id() && !is_imported_from_other_consortium(opened);
 
     // The author states the time of creation, so it is capped at the time of arrival.
     let created = get_text(element, "created");

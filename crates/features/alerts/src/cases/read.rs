@@ -13,8 +13,8 @@ use serde_json::Value;
 
 use super::identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use super::notes::{
-    find_visible_publisher_name, get_text, iter_live_elements, list_annotations, list_object_notes, rebuild_event,
-    sort_and_trim_timeline,
+    find_visible_publisher_name, get_text, iter_undeleted_elements, list_annotations, list_object_notes,
+    rebuild_visible_misp_event, sort_and_trim_timeline,
 };
 use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
 use crate::service::AlertService;
@@ -51,8 +51,10 @@ impl AlertService {
         let reader_without_red = reader.without_red_or_authorship();
         let mut cases = Vec::new();
         for (updated, case) in candidates {
-            let event =
-                reader_without_red.open(&case.handle)?.and_then(|opened| rebuild_event(&opened)).unwrap_or_default();
+            let event = reader_without_red
+                .open(&case.handle)?
+                .and_then(|opened| rebuild_visible_misp_event(&opened))
+                .unwrap_or_default();
             let entry = self.build_case_entry(&case, &event, updated);
             if filter.open && entry.closed {
                 continue;
@@ -74,7 +76,7 @@ impl AlertService {
             return Ok(None);
         }
         let Some(opened) = reader.get(id)? else { return Ok(None) };
-        let Some(event) = rebuild_event(&opened) else { return Ok(None) };
+        let Some(event) = rebuild_visible_misp_event(&opened) else { return Ok(None) };
         let Some(NoteList { notes: timeline, more }) = self.read_case_timeline(reader, id)? else { return Ok(None) };
 
         let case = VisibleObject { handle: opened.handle().clone(), grant: opened.grant().clone() };
@@ -100,7 +102,7 @@ impl AlertService {
                 continue;
             }
             let Ok(about) = ObjectUuid::parse_hyphenated(&object.id) else { continue };
-            timeline.extend(self.read_object_entries(reader, &about, object)?);
+            timeline.extend(self.read_object_notes_and_messages(reader, &about, object)?);
             more |= sort_and_trim_timeline(&mut timeline);
         }
         more |= sort_and_trim_timeline(&mut timeline);
@@ -109,7 +111,7 @@ impl AlertService {
     }
 
     /// Reads the notes and messages on one object of a case.
-    fn read_object_entries(
+    fn read_object_notes_and_messages(
         &self,
         reader: &Reader<'_>,
         about: &ObjectUuid,
@@ -181,7 +183,8 @@ fn list_cases_by_last_update(reader: &Reader<'_>) -> Result<Vec<(u64, VisibleObj
 
 /// Returns the description in a case's event, or an empty text.
 fn find_description(event: &Value) -> &str {
-    let report = iter_live_elements(event, "EventReport").find(|report| get_text(report, "name") == DESCRIPTION_REPORT);
+    let report =
+        iter_undeleted_elements(event, "EventReport").find(|report| get_text(report, "name") == DESCRIPTION_REPORT);
     report.map_or("", |report| get_text(report, "content"))
 }
 

@@ -8,7 +8,7 @@ use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::text::{format_utc_time, title_with_exercise_marker};
 use serde::Serialize;
 
-use super::text::{country_or_placeholder, format_paragraph};
+use super::text::{country_or_placeholder, escape_and_wrap_paragraph};
 use crate::cases::{CaseDetail, CaseEntry, CaseForm, CaseList, NoteForm, NoteList, TimelineEntry};
 
 const CASES: &str = "/v1/cases";
@@ -177,12 +177,12 @@ fn format_case_heading(case: &CaseEntry) -> String {
         country_or_placeholder(&case.from),
         case.tlp
     );
-    line + &format_paragraph(&title_with_exercise_marker(&case.title, case.exercise), 2)
+    line + &escape_and_wrap_paragraph(&title_with_exercise_marker(&case.title, case.exercise), 2)
 }
 
 fn format_case_detail(detail: &CaseDetail) -> String {
     let entries = format_timeline(&detail.timeline, detail.more.then_some(OLDER), "Nothing has been added.\n");
-    format!("{}{}\n{entries}", format_case_heading(&detail.case), format_paragraph(&detail.description, 2))
+    format!("{}{}\n{entries}", format_case_heading(&detail.case), escape_and_wrap_paragraph(&detail.description, 2))
 }
 
 fn format_timeline(entries: &[TimelineEntry], first_line: Option<&str>, if_empty: &str) -> String {
@@ -205,10 +205,10 @@ fn format_timeline_entry(entry: &TimelineEntry) -> String {
     );
     if let Some(object) = &entry.object {
         let title = title_with_exercise_marker(&object.title, object.exercise);
-        out += &format_paragraph(
+        out += &escape_and_wrap_paragraph(
             &format!("{} ({}, {}) {title}", object.id, country_or_placeholder(&object.from), object.tlp),
             2,
         );
     }
-    out + &format_paragraph(&entry.text, 4)
+    out + &escape_and_wrap_paragraph(&entry.text, 4)
 }

@@ -47,7 +47,7 @@ pub(super) fn format_alert_list(list: &AlertList) -> String {
         let from = country_or_placeholder(&entry.from);
         let stored = format_utc_time(entry.stored);
         out += &format!("{}  {stored}  from {from}  {severity}{}  {}\n", entry.id, entry.tlp, state_label(entry));
-        out += &format_paragraph(&format_title(entry), 2);
+        out += &escape_and_wrap_paragraph(&format_title_with_markers(entry), 2);
     }
     out + &list.escalations.iter().map(format_escalation).collect::<String>()
 }
@@ -119,7 +119,7 @@ pub(super) fn format_early_warning_draft(draft: &EarlyWarningDraft) -> String {
     facts.add_row(["since awareness", &format_time_span(draft.elapsed_s)]);
     let next = draft.obstacle.as_ref().map_or_else(
         || "Nothing was sent. Add --send to send it.\n".to_owned(),
-        |obstacle| format_paragraph(&format!("It cannot be sent: {obstacle}."), 0),
+        |obstacle| escape_and_wrap_paragraph(&format!("It cannot be sent: {obstacle}."), 0),
     );
     format!("{}\n{}{next}", format_alert_content(&draft.warning, facts), format_warnings(&draft.withheld))
 }
@@ -155,22 +155,25 @@ fn format_message(entry: &MessageEntry) -> String {
             .map(|unit| format!("  unit {}\n", escape_untrusted(unit))),
     );
     let unopened = format!("(open it with `cresset alert messages {}`)", entry.id);
-    out + &format_paragraph(entry.message.as_ref().map_or(unopened.as_str(), |content| content.text.as_str()), 4)
+    out + &escape_and_wrap_paragraph(
+        entry.message.as_ref().map_or(unopened.as_str(), |content| content.text.as_str()),
+        4,
+    )
 }
 
 /// Formats an alert's heading, its non-empty fields as further rows of `facts`, and its texts.
 fn format_alert_content(alert: &Alert, mut facts: Table) -> String {
     add_alert_rows(&mut facts, alert);
     if let Some(sensor) = &alert.sensor {
-        add_sensor_rows(&mut facts, sensor);
+        add_sensor_report_rows(&mut facts, sensor);
     }
 
     let banner = if alert.exercise { BANNER } else { "" };
-    let heading = format_paragraph(&format!("{}  {}", alert.tlp, title_or_placeholder(alert)), 0);
+    let heading = escape_and_wrap_paragraph(&format!("{}  {}", alert.tlp, title_or_placeholder(alert)), 0);
     let mut out = format!("{banner}{}{}", heading, facts.render());
     for (name, text) in [("Description", &alert.description), ("Note", &alert.note)] {
         if !text.is_empty() {
-            out += &format!("\n{name}\n{}", format_paragraph(text, 4));
+            out += &format!("\n{name}\n{}", escape_and_wrap_paragraph(text, 4));
         }
     }
     out
@@ -188,7 +191,7 @@ fn add_alert_rows(facts: &mut Table, alert: &Alert) {
 }
 
 /// Adds a row for each field of a sensor's report.
-fn add_sensor_rows(facts: &mut Table, sensor: &SensorReport) {
+fn add_sensor_report_rows(facts: &mut Table, sensor: &SensorReport) {
     add_non_empty_row(facts, "sensor", &sensor.kind);
     add_non_empty_row(facts, "asset", &sensor.asset);
     if let Some((longitude, latitude)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
@@ -211,7 +214,11 @@ fn format_escalation(Escalation { entry, missing }: &Escalation) -> String {
     } else {
         format!("  cresset alert ack {}\n", entry.id)
     };
-    format!("\nNot acknowledged by {deadline}: {}\n{}{remedy}", entry.id, format_paragraph(&format_title(entry), 2))
+    format!(
+        "\nNot acknowledged by {deadline}: {}\n{}{remedy}",
+        entry.id,
+        escape_and_wrap_paragraph(&format_title_with_markers(entry), 2)
+    )
 }
 
 fn format_duty_contacts(receipt: &AlertRecipientStatus) -> String {
@@ -227,7 +234,7 @@ fn format_duty_contacts(receipt: &AlertRecipientStatus) -> String {
     }
 }
 
-fn format_title(entry: &AlertEntry) -> String {
+fn format_title_with_markers(entry: &AlertEntry) -> String {
     let marks = [(entry.exercise, "[EXERCISE] "), (entry.early_warning, "[early warning] ")];
     let marks: String = marks.into_iter().filter_map(|(has, mark)| has.then_some(mark)).collect();
     marks + entry.alert.as_ref().map_or("(open it with `cresset alert show`)", title_or_placeholder)
@@ -256,11 +263,11 @@ fn format_countries(hubs: &[HubName]) -> String {
 }
 
 fn format_warnings(warnings: &[String]) -> String {
-    warnings.iter().map(|warning| format_paragraph(&format!("Warning: {warning}"), 0)).collect()
+    warnings.iter().map(|warning| escape_and_wrap_paragraph(&format!("Warning: {warning}"), 0)).collect()
 }
 
 /// Wraps and indents untrusted text, so that its lines cannot be mistaken for the command's own output.
-pub(super) fn format_paragraph(text: &str, indent: usize) -> String {
+pub(super) fn escape_and_wrap_paragraph(text: &str, indent: usize) -> String {
     let lines = text.lines().flat_map(|line| wrap(&escape_untrusted(&line.replace('\t', "    ")), COLUMNS - indent));
     lines.map(|line| format!("{:indent$}{line}\n", "")).collect()
 }

@@ -83,7 +83,7 @@ fn format_profile(profile: &SubjectProfile) -> String {
     sections += &build_object_table(profile).render_section("Objects");
 
     let identity = profile.entity.as_ref().map(format_entity_identity).unwrap_or_default();
-    let details = profile.entity.as_ref().map(format_entity_details).unwrap_or_default();
+    let details = profile.entity.as_ref().map(format_entity_techniques_and_mentions).unwrap_or_default();
     format!("{name} ({}): {verdict}{score}\n{}\n{identity}{sections}{details}", profile.kind, explanation.trim_end())
 }
 
@@ -175,7 +175,7 @@ fn format_entity_identity(entity: &EntityProfile) -> String {
 }
 
 /// Splits an entity's aliases into its own and those that can also mean another entity.
-fn partition_aliases(entity: &EntityProfile) -> (Vec<&str>, Vec<String>) {
+fn split_unique_and_ambiguous_aliases(entity: &EntityProfile) -> (Vec<&str>, Vec<String>) {
     let mut own_aliases = Vec::new();
     let mut shared_aliases = Vec::new();
     for alias in &entity.aliases {
@@ -193,7 +193,7 @@ fn partition_aliases(entity: &EntityProfile) -> (Vec<&str>, Vec<String>) {
 /// This is the "who is this?" part of `cresset lookup`. Catalogues are reference works such as MITRE ATT&CK.
 fn build_identity_table(entity: &EntityProfile) -> Table {
     // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
-    let (own_aliases, shared_aliases) = partition_aliases(entity);
+    let (own_aliases, shared_aliases) = split_unique_and_ambiguous_aliases(entity);
 
     // Tactics, the attacker's goals such as "Initial Access", are shown only for a technique.
     let mut tactics = Vec::new();
@@ -227,7 +227,7 @@ fn join_topic_names(topics: &[String]) -> String {
 }
 
 /// The entity's techniques, and the objects that only mention it.
-fn format_entity_details(entity: &EntityProfile) -> String {
+fn format_entity_techniques_and_mentions(entity: &EntityProfile) -> String {
     let mut reported = Table::new(4);
     for entry in &entity.reported_techniques {
         reported.add_row([&entry.id, &format!("in {}", entry.objects), &entry.name]);

@@ -60,12 +60,12 @@ fn format_related_object(hit: &RelatedObject) -> String {
     facts.add_row(["reported", &object.format_reported_day()]);
     facts.add_row(["here since", &format_utc_time(object.stored_at)]);
 
-    add_overlap_rows(&mut facts, hit);
+    add_score_and_overlap_rows(&mut facts, hit);
     format!("\n{}", facts.render())
 }
 
 /// Adds the score of a related object, and what it shares.
-fn add_overlap_rows(facts: &mut Table, hit: &RelatedObject) {
+fn add_score_and_overlap_rows(facts: &mut Table, hit: &RelatedObject) {
     facts.add_row(["score", &format!("{:.2}, for {}", hit.score, hit.describe_overlap())]);
     for (number, reason) in hit.iter_non_technique_reasons().enumerate() {
         let heading = if number == 0 { "shares" } else { "" };

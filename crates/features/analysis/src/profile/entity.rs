@@ -143,11 +143,11 @@ impl EntityProfile {
     pub fn iter_distinct_techniques(&self) -> impl Iterator<Item = &TechniqueUse> {
         self.catalogue_techniques
             .iter()
-            .chain(self.reported_techniques.iter().filter(|technique| !self.is_in_catalogue(technique)))
+            .chain(self.reported_techniques.iter().filter(|technique| !self.has_catalogued_technique(technique)))
     }
 
     /// Whether catalogues give it this technique.
-    pub fn is_in_catalogue(&self, technique: &TechniqueUse) -> bool {
+    pub fn has_catalogued_technique(&self, technique: &TechniqueUse) -> bool {
         self.catalogue_techniques.iter().any(|listed| listed.id == technique.id)
     }
 }

@@ -112,7 +112,7 @@ impl ProfileEvidence {
             SightingReporter::Account { .. } => Some(context.hub.id()),
             SightingReporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
         };
-        let tally = self.get_or_insert_tally(context, hub);
+        let tally = self.get_or_insert_sighting_tally(context, hub);
 
         match reported.sighting.kind {
             SightingKind::Seen => tally.seen += 1,
@@ -123,7 +123,7 @@ impl ProfileEvidence {
     }
 
     /// Returns the tally for the sightings of `hub`, which is `None` for an unnamed reporter.
-    fn get_or_insert_tally(&mut self, context: &GatewayContext, hub: Option<HubId>) -> &mut SightingTally {
+    fn get_or_insert_sighting_tally(&mut self, context: &GatewayContext, hub: Option<HubId>) -> &mut SightingTally {
         let country = hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
         let this_hub = hub == Some(context.hub.id());
         let key = (!this_hub, country.clone());
@@ -137,7 +137,7 @@ impl ProfileEvidence {
     /// Scores how current and well confirmed the value is that the user looked up, from the reports collected so
     /// far. Returns `None` if no object marks it for detection. `is_partial` means that older objects were left
     /// unread; reports that call the value a false positive still count then.
-    pub(super) fn assess_subject(
+    pub(super) fn score_value_from_reports(
         &self,
         context: &GatewayContext,
         reader: &Reader<'_>,
@@ -148,7 +148,7 @@ impl ProfileEvidence {
         // The collected reports may miss a false-positive report. If one is known, or objects were left unread, ask
         // the hub's general assessor, and use its answer only if it finds the value disputed.
         let is_reported =
-            !context.sightings.load_false_positives()?.find_excluding_sightings(reader, indicator).is_empty();
+            !context.sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, indicator).is_empty();
         if (is_partial || is_reported)
             && let Some(disputed) = find_false_positive_assessment(context, reader, handle, indicator)?
         {

@@ -39,8 +39,12 @@ pub(super) fn find_mentions(
 
         // The index also matches descriptions that were copied from a catalogue, which do not count.
         let schema = context.access.formats().schema(&object.view().share().media_type);
-        if object.view().units().iter().any(|unit| has_phrase_in_own_text(schema, &unit, &phrase)) {
-            rows.push(ObjectRow::from_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
+        if object.view().units().iter().any(|unit| has_phrase_outside_copied_description(schema, &unit, &phrase)) {
+            rows.push(ObjectRow::from_view(context, &object).load_import_origin(
+                reader,
+                object.handle(),
+                object.grant(),
+            )?);
         }
 
         // Stop when the list is full. Rejected candidates cost time too, so the number examined is also limited.
@@ -60,7 +64,7 @@ fn build_mention_query(topic: &Topic, phrase: &Phrase, reports: &[VisibleObject]
 }
 
 /// Whether a unit has the phrase outside a copied description.
-pub(super) fn has_phrase_in_own_text(schema: &dyn Schema, unit: &Unit, phrase: &Phrase) -> bool {
+pub(super) fn has_phrase_outside_copied_description(schema: &dyn Schema, unit: &Unit, phrase: &Phrase) -> bool {
     passages(schema, unit).iter().any(|passage| {
         NormalisedWords::of(&passage.text).contain(phrase)
             && (passage.place != PassageKind::Description || !is_background(unit))

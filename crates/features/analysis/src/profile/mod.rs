@@ -24,7 +24,7 @@ use cresset_provenance::StoreError;
 
 pub use self::entity::{EntityProfile, TechniqueUse};
 use self::evidence::ProfileEvidence;
-use self::mentions::{find_mentions, has_phrase_in_own_text};
+use self::mentions::{find_mentions, has_phrase_outside_copied_description};
 pub use self::response::{DayTally, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally, SubjectProfile};
 use self::seen_with::Cooccurrences;
 pub use self::subject::ProfileRequest;
@@ -92,7 +92,11 @@ impl<'c> ProfileScan<'c> {
         self.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
 
         self.covered.push(listed);
-        self.rows.push(ObjectRow::from_view(context, object).with_origin(reader, object.handle(), object.grant())?);
+        self.rows.push(ObjectRow::from_view(context, object).load_import_origin(
+            reader,
+            object.handle(),
+            object.grant(),
+        )?);
         self.units_read += object.view().units().len();
         Ok(())
     }
@@ -134,7 +138,7 @@ pub fn build_profile(
     // Gather the grounds for a verdict: lists of harmless values, the score, and known exploitation.
     let guard = context.publisher.benign().get_or_rebuild_guard();
     let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
-    let assessment = scan.evidence.assess_subject(context, reader, scan.more)?;
+    let assessment = scan.evidence.score_value_from_reports(context, reader, scan.more)?;
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
     // Say who reported it. If several hubs repeat the same sources, say that too, since repetition is not a
@@ -149,7 +153,7 @@ pub fn build_profile(
     let (verdict, explanation) = decide_verdict(&subject, benign_reason, assessment, &exploited, coverage, summary);
 
     // The counts cover all scanned objects, but only `limit` of them are listed.
-    let days = tally_days(&scan.rows);
+    let days = count_objects_per_day(&scan.rows);
     scan.truncate_rows(limit);
 
     // Choose the name to display. An actor, malware, campaign or technique also gets its catalogue details.
@@ -247,7 +251,8 @@ fn is_only_in_copied_text(
     let ProfileSubject::Name(_, phrase) = subject else { return false };
     let schema = context.access.formats().schema(&object.view().share().media_type);
     !object.view().units().iter().any(|unit| {
-        has_phrase_in_own_text(schema, &unit, phrase) || !topic_matcher.match_unit(schema, &unit).is_empty()
+        has_phrase_outside_copied_description(schema, &unit, phrase)
+            || !topic_matcher.match_unit(schema, &unit).is_empty()
     })
 }
 
@@ -318,7 +323,7 @@ fn resolve_name_and_entity_profile(
     seen_with: &mut Vec<Mention>,
 ) -> Result<(String, Option<EntityProfile>), StoreError> {
     // Find the topic that the subject stands for, or else one of the same name among those seen with it.
-    let topic = subject.resolve_topic(catalogue).or_else(|| take_topic_named_as_subject(subject, seen_with));
+    let topic = subject.resolve_topic(catalogue).or_else(|| remove_topic_matching_subject_name(subject, seen_with));
 
     // A catalogue's name goes before the spelling in the newest report, and that before the user's.
     let name = match topic.as_ref().and_then(|topic| catalogue.find_entity(topic)) {
@@ -344,7 +349,7 @@ fn resolve_name_and_entity_profile(
 }
 
 /// Takes out the topic that reports know under the subject's name, although no catalogue does.
-fn take_topic_named_as_subject(subject: &ProfileSubject, seen_with: &mut Vec<Mention>) -> Option<Topic> {
+fn remove_topic_matching_subject_name(subject: &ProfileSubject, seen_with: &mut Vec<Mention>) -> Option<Topic> {
     let ProfileSubject::Name(name, _) = subject else { return None };
     let (position, topic) = seen_with.iter().enumerate().find_map(|(position, mention)| {
         let kind = TopicKind::named(&mention.kind).filter(|kind| NAMED_KINDS.contains(kind))?;
@@ -425,7 +430,7 @@ fn tally_reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
     tallies
 }
 
-fn tally_days(objects: &[ObjectRow]) -> Vec<DayTally> {
+fn count_objects_per_day(objects: &[ObjectRow]) -> Vec<DayTally> {
     let mut days = BTreeMap::<u64, usize>::new();
     objects
         .iter()

@@ -190,7 +190,7 @@ impl<'c> Cooccurrences<'c> {
             // Collect the topics, and remember the names that this object uses for them.
             let unit_topics = topics(schema, &unit);
             if let Some(entity) = entity {
-                self.record_subject_names(&mut contents, entity, schema, &unit, &unit_topics);
+                self.record_subject_references_in_unit(&mut contents, entity, schema, &unit, &unit_topics);
             }
             self.record_technique_names(&unit_topics);
             contents.topics.extend(unit_topics);
@@ -199,7 +199,7 @@ impl<'c> Cooccurrences<'c> {
     }
 
     /// Records whether a unit refers to the subject's `entity` by a UUID or by a plain tag.
-    fn record_subject_names(
+    fn record_subject_references_in_unit(
         &self,
         contents: &mut ObjectContents,
         entity: &Entity,

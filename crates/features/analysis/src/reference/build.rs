@@ -58,7 +58,7 @@ impl CatalogueBuilder {
         // First the records whose UUID, ATT&CK id or preferred name is known already.
         let mut unmatched = Vec::new();
         for (key, record) in current {
-            match self.find_same_entity(key, record) {
+            match self.find_entity_matching_record(key, record) {
                 Some(position) => self.merge_record(position, key, record, source),
                 None => unmatched.push((key, record)),
             }
@@ -69,19 +69,19 @@ impl CatalogueBuilder {
         let similar =
             if source.is_galaxy() { self.match_clusters_to_entities(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
-            let position = similar.get(key).copied().or_else(|| self.find_group_for_cluster(record, source));
+            let position = similar.get(key).copied().or_else(|| self.find_attack_group_for_cluster(record, source));
             self.merge_or_create_entity(position, key, record, source);
         }
 
         // Revoked records come last, so that they can join their successors.
         for (key, record) in revoked {
-            let position = self.find_entity_for_revoked(key, record.kind, source);
+            let position = self.find_entity_for_revoked_record(key, record.kind, source);
             self.merge_or_create_entity(position, key, record, source);
         }
     }
 
     /// Finds the ATT&CK group that has the name of a galaxy's cluster, unless an operator has rejected that alias.
-    fn find_group_for_cluster(&self, record: &ReferenceRecord, source: &ReferenceSource) -> Option<usize> {
+    fn find_attack_group_for_cluster(&self, record: &ReferenceRecord, source: &ReferenceSource) -> Option<usize> {
         if !source.is_galaxy() {
             return None;
         }
@@ -90,7 +90,7 @@ impl CatalogueBuilder {
     }
 
     /// Finds the entity of a revoked record: its own, or else that of its nearest known successor.
-    fn find_entity_for_revoked(&self, key: &str, kind: TopicKind, source: &ReferenceSource) -> Option<usize> {
+    fn find_entity_for_revoked_record(&self, key: &str, kind: TopicKind, source: &ReferenceSource) -> Option<usize> {
         let chain = std::iter::successors(source.successors.get(key), |key| source.successors.get(*key));
         let successor = chain.take(SUCCESSORS_MAX).find_map(|key| self.find_by_uuid_and_kind(key, kind));
         self.find_by_uuid_and_kind(key, kind).or(successor)
@@ -109,7 +109,7 @@ impl CatalogueBuilder {
         };
         let Some(topic) = Topic::new(record.kind, &name) else { return };
         let position = position
-            .or(self.find_same_entity(key, record))
+            .or(self.find_entity_matching_record(key, record))
             .unwrap_or_else(|| self.create_entity(topic, record.id.clone()));
         self.merge_record(position, key, record, source);
     }
@@ -130,7 +130,7 @@ impl CatalogueBuilder {
         self.by_uuid.get(&ObjectUuid::parse_hyphenated(key).ok()?).copied()
     }
 
-    fn find_same_entity(&self, key: &str, record: &ReferenceRecord) -> Option<usize> {
+    fn find_entity_matching_record(&self, key: &str, record: &ReferenceRecord) -> Option<usize> {
         let named = |name: &str| self.catalogue.by_name.get(&name_identity_key(record.kind, name)?).copied();
         let by_name = || if record.kind == TopicKind::Technique { None } else { named(&record.name) };
         self.find_by_uuid_and_kind(key, record.kind).or_else(|| named(record.id.as_deref()?)).or_else(by_name)
@@ -144,7 +144,7 @@ impl CatalogueBuilder {
     ) -> BTreeMap<String, usize> {
         let mut claims = BTreeMap::<usize, Vec<(usize, &String)>>::new();
         for (key, record) in clusters.iter().filter(|(_, record)| record.kind != TopicKind::Technique) {
-            if let Some((shared_names, position)) = self.find_closest_entity(record, source) {
+            if let Some((shared_names, position)) = self.find_entity_sharing_most_names(record, source) {
                 claims.entry(position).or_default().push((shared_names, *key));
             }
         }
@@ -152,7 +152,7 @@ impl CatalogueBuilder {
         // The cluster must also be the entity's best match.
         let mut matches = BTreeMap::new();
         for (position, claimants) in claims {
-            if let Some((_, key)) = find_unique_best(claimants) {
+            if let Some((_, key)) = find_untied_highest_scoring_candidate(claimants) {
                 matches.insert(key.clone(), position);
             }
         }
@@ -161,7 +161,11 @@ impl CatalogueBuilder {
 
     /// Finds the entity that shares the most names with a cluster. Returns the number of those names and the entity's position,
     /// or `None` for a tie.
-    fn find_closest_entity(&self, cluster: &ReferenceRecord, source: &ReferenceSource) -> Option<(usize, usize)> {
+    fn find_entity_sharing_most_names(
+        &self,
+        cluster: &ReferenceRecord,
+        source: &ReferenceSource,
+    ) -> Option<(usize, usize)> {
         let entities = &self.catalogue.entities;
         let preferred = name_identity_key(cluster.kind, &cluster.name)?;
         let mut names =
@@ -177,7 +181,7 @@ impl CatalogueBuilder {
             let shared_names = names.iter().filter(|name| self.entity_has_name(position, name)).count();
             scored.push((shared_names, position));
         }
-        find_unique_best(scored)
+        find_untied_highest_scoring_candidate(scored)
     }
 
     /// Finds the positions of the entities that a cluster with these names may describe. Sharing an alias is not enough:
@@ -272,12 +276,12 @@ impl CatalogueBuilder {
     /// Adds what a catalogue says that each entity uses, and the columns of its matrices. All entities must exist
     /// by now.
     fn add_uses_and_tactics(&mut self, source: &ReferenceSource) {
-        self.add_uses(source);
+        self.add_used_techniques_and_software(source);
         self.add_tactics(source);
     }
 
     /// Adds the techniques and software that a catalogue says that each entity uses.
-    fn add_uses(&mut self, source: &ReferenceSource) {
+    fn add_used_techniques_and_software(&mut self, source: &ReferenceSource) {
         for (user, used_keys) in &source.uses {
             // What a revoked entry used no longer counts.
             if source.successors.contains_key(user) {
@@ -369,7 +373,7 @@ fn fill_missing_fields(entity: &mut Entity, record: &ReferenceRecord) {
 }
 
 /// The candidate with the highest count, unless another has the same.
-fn find_unique_best<T>(mut candidates: Vec<(usize, T)>) -> Option<(usize, T)> {
+fn find_untied_highest_scoring_candidate<T>(mut candidates: Vec<(usize, T)>) -> Option<(usize, T)> {
     candidates.sort_by_key(|(count, _)| Reverse(*count));
     let mut ranked = candidates.into_iter();
     ranked.next().filter(|best| ranked.next().is_none_or(|second| second.0 < best.0))

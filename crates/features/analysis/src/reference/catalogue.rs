@@ -10,8 +10,8 @@ use cresset_interop::words::Phrase;
 
 use super::entity::{AliasDecision, Entity, Tactic, list_topic_variants, name_identity_key, topic_identity_key};
 use super::spelling::{
-    ALIAS_WORD_CHARS_MIN, PREFERRED_WORD_CHARS_MIN, TITLE_NAME_CHARS_MIN, is_distinctive, join_into_one_word,
-    list_tag_spellings, strip_group_suffix,
+    ALIAS_WORD_CHARS_MIN, PREFERRED_WORD_CHARS_MIN, TITLE_NAME_CHARS_MIN, is_distinctive_entity_name,
+    join_into_one_word, list_tag_spellings, strip_group_suffix,
 };
 use super::types::{ReferenceSourceStatus, ReferenceStatus};
 
@@ -81,7 +81,10 @@ impl ReferenceCatalogue {
         }
         if let Some(entity) = self.find_entity(topic) {
             terms.extend(
-                self.list_names_to_match_in_titles(entity).iter().map(String::as_str).filter_map(to_headline_term),
+                self.list_names_to_match_in_titles(entity)
+                    .iter()
+                    .map(String::as_str)
+                    .filter_map(build_title_phrase_search_term),
             );
             return terms;
         }
@@ -90,7 +93,7 @@ impl ReferenceCatalogue {
         let whole = (name.chars().count() >= TITLE_NAME_CHARS_MIN).then_some(name);
         let bare = strip_group_suffix(name).filter(|bare| bare.chars().count() >= BARE_NAME_CHARS_MIN);
         terms.extend(list_tag_spellings([name]).into_iter().map(SearchTerm::Tag));
-        terms.extend(whole.into_iter().chain(bare).filter_map(to_headline_term));
+        terms.extend(whole.into_iter().chain(bare).filter_map(build_title_phrase_search_term));
         terms
     }
 
@@ -104,7 +107,7 @@ impl ReferenceCatalogue {
 
         // An ordinary word names an actor only before a word such as "group".
         let bare_name = strip_group_suffix(preferred).unwrap_or(preferred);
-        if is_distinctive(bare_name, PREFERRED_WORD_CHARS_MIN) {
+        if is_distinctive_entity_name(bare_name, PREFERRED_WORD_CHARS_MIN) {
             names.push(bare_name.to_owned());
         } else {
             names.extend(ACTOR_WORDS.map(|word| format!("{bare_name} {word}")));
@@ -121,7 +124,7 @@ impl ReferenceCatalogue {
         for name in actor.unambiguous_names() {
             for spelling in std::iter::once(name).chain(strip_group_suffix(name)) {
                 // A title with the name of malware need not be about the actor of that name.
-                if is_distinctive(spelling, ALIAS_WORD_CHARS_MIN) && !self.is_malware_name(spelling) {
+                if is_distinctive_entity_name(spelling, ALIAS_WORD_CHARS_MIN) && !self.is_malware_name(spelling) {
                     names.push(spelling.to_owned());
                     names.extend(join_into_one_word(spelling));
                 }
@@ -157,7 +160,7 @@ impl ReferenceCatalogue {
     }
 
     /// The [terms](Self::build_explicit_topic_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
-    pub fn build_name_terms(&self, name: &str) -> Vec<SearchTerm> {
+    pub fn build_search_terms_for_name(&self, name: &str) -> Vec<SearchTerm> {
         self.find_entity_by_name(name).map(|entity| self.build_explicit_topic_terms(&entity.topic)).unwrap_or_default()
     }
 
@@ -250,7 +253,7 @@ fn list_distinctive_malware_names(entity: &Entity) -> Vec<String> {
     let word_chars_min = |name: &str| {
         if name == entity.topic.name && entity.id.is_some() { PREFERRED_WORD_CHARS_MIN } else { usize::MAX }
     };
-    let names = entity.unambiguous_names().filter(|name| is_distinctive(name, word_chars_min(name)));
+    let names = entity.unambiguous_names().filter(|name| is_distinctive_entity_name(name, word_chars_min(name)));
     names.map(str::to_owned).collect()
 }
 
@@ -271,7 +274,7 @@ fn list_possible_sub_techniques(topic: &Topic, entity: Option<&Entity>, spelling
 }
 
 /// The term of the objects that have a name in their title, or within another name.
-pub(super) fn to_headline_term(name: &str) -> Option<SearchTerm> {
+pub(super) fn build_title_phrase_search_term(name: &str) -> Option<SearchTerm> {
     Phrase::of(name).map(|phrase| SearchTerm::Headline(HeadlineQuery::Words(phrase)))
 }
 

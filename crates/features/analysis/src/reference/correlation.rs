@@ -4,10 +4,10 @@ use cresset_hub::access::{EntityTerms, SearchTerm};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::{NormalisedWords, Phrase, each_word};
 
-use super::catalogue::{ReferenceCatalogue, to_headline_term};
+use super::catalogue::{ReferenceCatalogue, build_title_phrase_search_term};
 use super::entity::Entity;
 use super::generic::is_generic_name;
-use super::spelling::{TITLE_NAME_CHARS_MIN, is_invented_name, list_tag_spellings};
+use super::spelling::{TITLE_NAME_CHARS_MIN, has_digit_or_camel_case, list_tag_spellings};
 
 /// Maximum number of words that are read of a title or tag, and of words in a name.
 const TEXT_WORDS_MAX: usize = 48;
@@ -29,7 +29,7 @@ impl ReferenceCatalogue {
             for last in words.iter().skip(number).take(NAME_WORDS_MAX) {
                 let Some(name) = text.get(first.start..last.end) else { continue };
                 for kind in [TopicKind::Actor, TopicKind::Malware] {
-                    found.extend(self.find_distinctive_topic(kind, name, &whole));
+                    found.extend(self.find_topic_by_unambiguous_name(kind, name, &whole));
                 }
             }
         }
@@ -37,7 +37,7 @@ impl ReferenceCatalogue {
     }
 
     /// Finds the entity called `name`, unless the name could have another meaning in `text`.
-    fn find_distinctive_topic(&self, kind: TopicKind, name: &str, text: &NormalisedWords) -> Option<Topic> {
+    fn find_topic_by_unambiguous_name(&self, kind: TopicKind, name: &str, text: &NormalisedWords) -> Option<Topic> {
         let entity = self.find_entity(&Topic::new(kind, name)?)?;
         let is_name = |known: &String| Phrase::of(known) == Phrase::of(name);
         let is_in_text = |known: &String| Phrase::of(known).is_some_and(|phrase| text.contain(&phrase));
@@ -57,18 +57,18 @@ impl ReferenceCatalogue {
                 }
                 names
             }
-            None => Vec::from_iter(is_invented_name(&topic.name).then(|| topic.name.clone())),
+            None => Vec::from_iter(has_digit_or_camel_case(&topic.name).then(|| topic.name.clone())),
         };
         let mut terms = self.build_explicit_topic_terms(topic);
         terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
-        terms.extend(names.iter().map(String::as_str).filter_map(to_headline_term));
+        terms.extend(names.iter().map(String::as_str).filter_map(build_title_phrase_search_term));
         EntityTerms { topic: self.canonical_topic(topic), terms }
     }
 
     /// A plain tag that no catalogue knows, if it is a coined word that the title repeats. Such a tag names the subject of the
     /// report, usually a new family of malware.
     pub(crate) fn infer_malware_from_tag(&self, tag: &str, title: &str) -> Option<Topic> {
-        let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && is_invented_name(tag);
+        let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && has_digit_or_camel_case(tag);
         if is_subject && self.find_entities_by_name(tag).is_empty() {
             Topic::new(TopicKind::Malware, tag)
         } else {
@@ -77,7 +77,7 @@ impl ReferenceCatalogue {
     }
 
     /// Whether both lists have known actors, and none of the first shares a name with one of the second.
-    pub(crate) fn are_different_actors(&self, one: &[Topic], other: &[Topic]) -> bool {
+    pub(crate) fn have_disjoint_known_actors(&self, one: &[Topic], other: &[Topic]) -> bool {
         let [one, other] = [one, other]
             .map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.find_matching_entities(topic))));
         let overlaps = |one: &Entity| {

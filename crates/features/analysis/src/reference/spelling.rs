@@ -28,7 +28,7 @@ const ORDINARY_WORDS: &str = "\
 
 /// Whether a name is made up: it has a digit or a capital among small letters, and is not a common term such as
 /// `JavaScript` or `RaaS`.
-pub(super) fn is_invented_name(name: &str) -> bool {
+pub(super) fn has_digit_or_camel_case(name: &str) -> bool {
     let has_inner_capital = name.contains(char::is_lowercase) && name.chars().skip(1).any(char::is_uppercase);
     let has_digit = name.contains(char::is_alphabetic) && name.contains(|character: char| character.is_ascii_digit());
     name.chars().count() >= TITLE_NAME_CHARS_MIN
@@ -39,9 +39,9 @@ pub(super) fn is_invented_name(name: &str) -> bool {
 }
 
 /// Whether a name can hardly mean anything else: it is coined, has several words, or is an unusual word of at least this length.
-pub(super) fn is_distinctive(name: &str, word_chars_min: usize) -> bool {
+pub(super) fn is_distinctive_entity_name(name: &str, word_chars_min: usize) -> bool {
     let chars = name.chars().count();
-    is_invented_name(name)
+    has_digit_or_camel_case(name)
         || (name.contains(' ') && chars >= TITLE_NAME_CHARS_MIN)
         || (chars >= word_chars_min && !is_ordinary_word(name))
 }

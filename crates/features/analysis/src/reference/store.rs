@@ -61,7 +61,7 @@ impl ReferenceStore {
         for name in self.rows.list_names(SOURCES)? {
             sources.extend(self.load_source(&name)?);
         }
-        Ok(cache.insert((revision, Arc::new(build_catalogue(sources, self.load_decisions()?)))).1.clone())
+        Ok(cache.insert((revision, Arc::new(build_catalogue(sources, self.load_alias_decisions()?)))).1.clone())
     }
 
     /// Imports a file, or changes nothing. A complete catalogue replaces the loaded one of its name, and a partial one is merged
@@ -80,7 +80,7 @@ impl ReferenceStore {
 
         // Do not let an outdated or incomplete download replace good data.
         if complete && !force {
-            ensure_plausible_successor(&old, &file, removed).map_err(import_refused_error)?;
+            reject_older_or_shrunken_catalogue(&old, &file, removed).map_err(import_refused_error)?;
         }
         let mut new = replace_or_merge_source(&old, file)?;
 
@@ -128,23 +128,23 @@ impl ReferenceStore {
     /// An alias is another name of an entity, such as a threat actor. An operator's decisions override what the
     /// imported catalogues say. Names are compared by their normalised `key`.
     pub fn record_alias_decision(&self, request: &AliasRequest) -> Result<ReferenceStatus, ServiceError> {
-        let topic = parse_named_topic(&request.topic)?;
+        let topic = parse_topic_supporting_aliases(&request.topic)?;
         let (alias, key) = parse_alias(&topic, &request.alias)?;
 
         // Decisions are recorded under the entity's preferred name.
         let _writing = WRITING.lock();
         let catalogue = self.load_catalogue()?;
-        check_unambiguous(&catalogue, &topic)?;
+        reject_ambiguous_topic(&catalogue, &topic)?;
         let is_alias = catalogue.find_entity(&topic).is_some_and(|entity| entity.has_alias(&key));
         let topic = catalogue.canonical_topic(&topic);
-        let mut decisions = self.load_decisions()?;
+        let mut decisions = self.load_alias_decisions()?;
         if key == topic_identity_key(&topic) {
             return Err(ServiceError::usage_error(format!("{} is its preferred name", quote_input(&alias))));
         }
 
         // Every action first takes back the earlier decisions that it replaces. A reset does nothing else.
         let count_before = decisions.len();
-        decisions.retain(|earlier| !is_superseded(earlier, &catalogue, &topic, &key, request.action));
+        decisions.retain(|earlier| !is_alias_decision_superseded(earlier, &catalogue, &topic, &key, request.action));
         let was_decided = decisions.len() < count_before;
 
         // With no earlier decision to take back, check the action against the aliases that the catalogues list.
@@ -165,7 +165,7 @@ impl ReferenceStore {
         Ok(self.rows.commit_changes([(key, row), (REVISION.to_owned(), Some(revision))])?)
     }
 
-    fn load_decisions(&self) -> Result<Vec<AliasDecision>, StoreError> {
+    fn load_alias_decisions(&self) -> Result<Vec<AliasDecision>, StoreError> {
         Ok(self.rows.get_json(ALIASES)?.unwrap_or_default())
     }
 
@@ -200,7 +200,7 @@ fn replace_or_merge_source(old: &ReferenceSource, file: ReferenceSource) -> Resu
 }
 
 /// Parses a topic of a kind that can have aliases.
-fn parse_named_topic(text: &str) -> Result<Topic, ServiceError> {
+fn parse_topic_supporting_aliases(text: &str) -> Result<Topic, ServiceError> {
     Topic::parse(text).filter(|topic| NAMED_KINDS.contains(&topic.kind)).ok_or_else(|| {
         let reason = format!("{} is not an actor, a malware family or a campaign", quote_input(text));
         ServiceError::usage_error(reason).with_hint("write KIND:NAME, such as `actor:APT28`")
@@ -246,14 +246,14 @@ fn append_decision_unless_reset(
     alias: String,
 ) -> Result<(), ServiceError> {
     if action != AliasAction::Reset {
-        check_room_for_decision(decisions)?;
+        check_alias_decision_limit(decisions)?;
         decisions.push(AliasDecision { topic: format_topic(topic), alias, added: action == AliasAction::Add });
     }
     Ok(())
 }
 
 /// Fails if no further decision can be stored.
-fn check_room_for_decision(decisions: &[AliasDecision]) -> Result<(), ServiceError> {
+fn check_alias_decision_limit(decisions: &[AliasDecision]) -> Result<(), ServiceError> {
     if decisions.len() >= DECISIONS_MAX {
         let full = ServiceError::usage_error(format!("operators have decided on {DECISIONS_MAX} aliases already"));
         return Err(full.with_hint("put your own names into a galaxy, and import that"));
@@ -262,7 +262,7 @@ fn check_room_for_decision(decisions: &[AliasDecision]) -> Result<(), ServiceErr
 }
 
 /// Fails if `topic` can mean several entities.
-fn check_unambiguous(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<(), ServiceError> {
+fn reject_ambiguous_topic(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<(), ServiceError> {
     let candidates = catalogue.find_matching_entities(topic);
     if candidates.len() <= 1 {
         return Ok(());
@@ -274,7 +274,7 @@ fn check_unambiguous(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<()
 }
 
 /// Whether a new decision on an alias of `topic` replaces an `earlier` one. An unreadable decision is always replaced.
-fn is_superseded(
+fn is_alias_decision_superseded(
     earlier: &AliasDecision,
     catalogue: &ReferenceCatalogue,
     topic: &Topic,
@@ -292,7 +292,11 @@ fn is_superseded(
 }
 
 /// Refuses a complete catalogue that is older than the stored one, or lacks many of its entries.
-fn ensure_plausible_successor(old: &ReferenceSource, new: &ReferenceSource, removed: usize) -> Result<(), Problem> {
+fn reject_older_or_shrunken_catalogue(
+    old: &ReferenceSource,
+    new: &ReferenceSource,
+    removed: usize,
+) -> Result<(), Problem> {
     if new.edition.zip(old.edition).is_some_and(|(new, old)| new < old) {
         let [new, old] = [new, old].map(|source| source.version.as_deref().unwrap_or("unknown"));
         return Err(Problem::hinted(format!("its version {new} is older than the loaded version {old}"), FORCE));

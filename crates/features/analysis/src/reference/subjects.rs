@@ -58,11 +58,11 @@ impl<'c> ReportSubjects<'c> {
     }
 
     /// Compares the report with another, in which the index has found the `shared` names.
-    pub(crate) fn compare_shared_names(&self, other: &ObjectNames, shared: &[&Topic]) -> NameMatch {
+    pub(crate) fn classify_subject_match(&self, other: &ObjectNames, shared: &[&Topic]) -> NameMatch {
         let other = Self::new(self.catalogue, other);
         let shares_actor = shared.iter().any(|name| name.kind == TopicKind::Actor);
         if !shares_actor
-            && self.catalogue.are_different_actors(&select_actors(&self.stated), &select_actors(&other.stated))
+            && self.catalogue.have_disjoint_known_actors(&select_actors(&self.stated), &select_actors(&other.stated))
         {
             NameMatch::DifferentActors
         } else if shared.iter().any(|name| self.is_main_subject(name) && other.is_main_subject(name)) {
@@ -73,7 +73,7 @@ impl<'c> ReportSubjects<'c> {
     }
 
     /// Whether a name is only a plain tag, so that nothing says what kind of thing it names.
-    pub(crate) fn is_only_tagged(&self, name: &Topic) -> bool {
+    pub(crate) fn is_name_only_plain_tag(&self, name: &Topic) -> bool {
         self.coined.contains(name) && !self.stated.contains(name)
     }
 

@@ -46,7 +46,7 @@ impl SavedSearches {
     /// Whatever it finds at this moment does not count as new. If the account has already saved the same
     /// conditions, that search is returned.
     pub fn save(&self, reader: &Reader<'_>, request: &SaveRequest) -> Result<SavedSearch, AnalysisError> {
-        let conditions = extract_conditions(&request.search)?;
+        let conditions = extract_saveable_search_filters(&request.search)?;
         if request.name.chars().count() > NAME_CHARS_MAX {
             let reason = format!("it has more than {NAME_CHARS_MAX} characters; shorten it");
             return Err(QueryError::new("name", reason).into());
@@ -150,7 +150,7 @@ impl SavedSearches {
         let (mut found, _) = scan.collect_hits(mode, timeline, limit)?;
         found.retain(|(listed, _)| listed.handle.timeline_position() > floor);
         let positions = Vec::from_iter(found.iter().map(|(listed, _)| listed.handle.timeline_position()));
-        Ok(positions.into_iter().zip(scan.add_origins(found)?).collect())
+        Ok(positions.into_iter().zip(scan.load_import_origins_for_hits(found)?).collect())
     }
 }
 
@@ -169,7 +169,7 @@ fn reader_with_optional_red<'a>(reader: &Reader<'a>, include_red: bool) -> Reade
 }
 
 /// The part of a request that selects objects, whenever they arrive.
-fn extract_conditions(request: &SearchRequest) -> Result<SearchRequest, QueryError> {
+fn extract_saveable_search_filters(request: &SearchRequest) -> Result<SearchRequest, QueryError> {
     let conditions = SearchRequest {
         text: request.text.trim().to_owned(),
         since: None,

@@ -67,7 +67,7 @@ fn read_page(
         as_prefixes: mode == MatchMode::Prefixes,
         only_catalogues: mode == MatchMode::Catalogues && !found.is_empty(),
         ranked_in_groups_of: if is_ranked && total.is_none() { Some(RANKED_TOGETHER) } else { None },
-        hits: scan.add_origins(found)?,
+        hits: scan.load_import_origins_for_hits(found)?,
         next: next.map(|start| ObjectSearchCursor { mode, start }.encode()),
         total,
         indexing: scan.context.access.is_indexing(),

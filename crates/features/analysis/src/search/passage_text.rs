@@ -21,7 +21,7 @@ pub(super) struct PassageText<'p> {
 }
 
 /// Whether a term matches passages, rather than values or whole units.
-pub(super) fn is_textual(term: &SearchTerm) -> bool {
+pub(super) fn is_text_search_term(term: &SearchTerm) -> bool {
     matches!(term, SearchTerm::Words(_) | SearchTerm::Headline(_) | SearchTerm::Topic(_))
 }
 

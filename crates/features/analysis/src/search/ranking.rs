@@ -34,7 +34,7 @@ pub(super) struct OrderedHits {
 impl OrderedHits {
     /// Adds the hits of the `group` at `start` that rank after `below`, up to `limit`. Returns the group with which to
     /// go on, or `None` if the page is complete.
-    fn fill_from_group(
+    fn fill_page_from_ranked_group(
         &mut self,
         start: GroupStart,
         group: RankedGroup,
@@ -45,7 +45,7 @@ impl OrderedHits {
         let is_only_group = start == GroupStart::FIRST && group.next.is_none();
         self.total = is_only_group.then_some(group.hits.len());
 
-        self.add_group(start, group.hits, below, limit);
+        self.append_hits_below_rank(start, group.hits, below, limit);
         if self.next.is_some() {
             return None;
         }
@@ -60,7 +60,13 @@ impl OrderedHits {
     }
 
     /// Adds the `hits` of the group at `start` that rank after `below`. Sets `next` if they exceed `limit`.
-    fn add_group(&mut self, start: GroupStart, hits: Vec<(Rank, ListedHit)>, below: Option<Rank>, limit: usize) {
+    fn append_hits_below_rank(
+        &mut self,
+        start: GroupStart,
+        hits: Vec<(Rank, ListedHit)>,
+        below: Option<Rank>,
+        limit: usize,
+    ) {
         let mut last_rank = below;
         for (rank, hit) in hits {
             let was_on_earlier_page = below.is_some_and(|below| rank >= below);
@@ -117,9 +123,9 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         limit: usize,
     ) -> Result<OrderedHits, StoreError> {
         let mut page = OrderedHits::default();
-        let mut next_group = page.fill_from_group(start, self.read_and_rank_group(start)?, below, limit);
+        let mut next_group = page.fill_page_from_ranked_group(start, self.read_and_rank_group(start)?, below, limit);
         while let Some(start) = next_group {
-            next_group = page.fill_from_group(start, self.read_and_rank_group(start)?, None, limit);
+            next_group = page.fill_page_from_ranked_group(start, self.read_and_rank_group(start)?, None, limit);
         }
         Ok(page)
     }
@@ -129,7 +135,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         if start.in_headlines && !self.headline_terms.is_empty() {
             let mut timeline = TimelineQuery { after: start.after, ..self.timeline.clone() };
             timeline.query.terms.extend(self.headline_terms.iter().cloned());
-            self.fill_group(&mut group, timeline, true, &[])?;
+            self.collect_scored_hits_into_group(&mut group, timeline, true, &[])?;
         }
 
         if group.next.is_none() {
@@ -137,7 +143,12 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
             let skip = group.hits.iter().map(|(rank, _)| rank.position).collect();
             // Earlier groups had the other matches in headlines. The first group has them all in `skip`.
             let excluded: &[Vec<SearchTerm>] = if start == GroupStart::FIRST { &[] } else { &self.headline_terms };
-            self.fill_group(&mut group, TimelineQuery { after, skip, ..self.timeline.clone() }, false, excluded)?;
+            self.collect_scored_hits_into_group(
+                &mut group,
+                TimelineQuery { after, skip, ..self.timeline.clone() },
+                false,
+                excluded,
+            )?;
         }
 
         group.hits.sort_by_key(|(rank, _)| Reverse(*rank));
@@ -149,7 +160,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     ///
     /// A group is a batch of search hits that are ranked together. `in_headlines` says whether `timeline` is the
     /// query for matches in headlines.
-    fn fill_group(
+    fn collect_scored_hits_into_group(
         &self,
         group: &mut RankedGroup,
         timeline: TimelineQuery,

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::text::CONDITIONS_MAX;
 use crate::error::QueryError;
 use crate::export::ResultExportFormat;
-use crate::lookup::parse_value_terms;
+use crate::lookup::detect_type_and_search_terms;
 use crate::reference::ReferenceCatalogue;
 
 /// Default number of hits per page.
@@ -141,7 +141,7 @@ impl SearchRequest {
 
     /// Parses the groups of terms that must all match. Each value and topic is a group, while any one sector is enough.
     fn parse_term_groups(&self, catalogue: &ReferenceCatalogue) -> Result<Vec<Vec<SearchTerm>>, QueryError> {
-        let mut groups = parse_entries("values", &self.values, |value| Ok(parse_value_terms(value).1))?;
+        let mut groups = parse_entries("values", &self.values, |value| Ok(detect_type_and_search_terms(value).1))?;
         groups.extend(parse_entries("topics", &self.topics, |text| {
             parse_topic(text).map(|topic| catalogue.build_search_terms(&topic))
         })?);

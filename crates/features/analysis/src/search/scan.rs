@@ -100,7 +100,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         terms: &[Vec<SearchTerm>],
     ) -> Result<Option<ObjectSearchHit>, StoreError> {
         let Some(opened) = opened else {
-            let row = ObjectRow::from_listed(self.context, &self.reader, listed)?;
+            let row = ObjectRow::load_for_visible_object(self.context, &self.reader, listed)?;
             return Ok(row.map(|object| ObjectSearchHit { object, snippet: None }));
         };
         let schema = self.context.access.formats().schema(&opened.view().share().media_type);
@@ -109,9 +109,12 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
     }
 
     /// Adds the origin of each imported object.
-    pub(crate) fn add_origins(&self, found: Vec<ListedHit>) -> Result<Vec<ObjectSearchHit>, StoreError> {
+    pub(crate) fn load_import_origins_for_hits(
+        &self,
+        found: Vec<ListedHit>,
+    ) -> Result<Vec<ObjectSearchHit>, StoreError> {
         let complete = |(VisibleObject { handle, grant }, ObjectSearchHit { object, snippet }): ListedHit| {
-            Ok(ObjectSearchHit { object: object.with_origin(&self.reader, &handle, &grant)?, snippet })
+            Ok(ObjectSearchHit { object: object.load_import_origin(&self.reader, &handle, &grant)?, snippet })
         };
         found.into_iter().map(complete).collect()
     }
@@ -205,7 +208,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         if mode != MatchMode::Catalogues
             && let Some(name) = condition.to_entity_name()
         {
-            terms.extend(self.catalogue.build_name_terms(&name));
+            terms.extend(self.catalogue.build_search_terms_for_name(&name));
         }
         terms
     }

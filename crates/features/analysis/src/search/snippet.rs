@@ -12,7 +12,7 @@ use cresset_protocol::object::units::Units;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::passage_text::{PassageText, is_textual};
+use super::passage_text::{PassageText, is_text_search_term};
 
 /// Maximum number of characters shown before, within and after the match.
 const BEFORE_CHARS: usize = 40;
@@ -67,7 +67,7 @@ impl Snippet {
     /// is one text in such a part. Each group holds the alternative terms for one condition of the search.
     fn from_best_passage(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
         // Only conditions that can match text are of use for an excerpt.
-        let groups = Vec::from_iter(groups.iter().filter(|terms| terms.iter().any(is_textual)));
+        let groups = Vec::from_iter(groups.iter().filter(|terms| terms.iter().any(is_text_search_term)));
         let mut best = None;
         let mut best_count = 0;
         let mut matched_groups = BTreeSet::new();

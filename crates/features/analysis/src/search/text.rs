@@ -102,12 +102,12 @@ fn parse_condition_groups(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextC
     }
 
     match parser.pending_or {
-        Some(at) => Err(lone_or_error(at)),
+        Some(at) => Err(missing_or_operand_error(at)),
         None => Ok(parser.groups),
     }
 }
 
-fn lone_or_error(at: usize) -> SyntaxError {
+fn missing_or_operand_error(at: usize) -> SyntaxError {
     (at, "`OR` needs a word on each side; put it in quotes to search for it".to_owned())
 }
 
@@ -126,7 +126,7 @@ impl GroupParser {
     /// Records an `OR`, which must follow a condition.
     fn add_or_operator(&mut self, at: usize) -> Result<(), SyntaxError> {
         if self.groups.is_empty() || self.pending_or.is_some() {
-            return Err(lone_or_error(at));
+            return Err(missing_or_operand_error(at));
         }
         self.pending_or = Some(at);
         Ok(())

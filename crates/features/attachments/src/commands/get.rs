@@ -121,7 +121,7 @@ fn fetch_and_wait(
         }
 
         // Reading TLP:RED is logged, so the pause between polls depends on the label.
-        let pause = choose_poll_pause(status.manifest.tlp, started_at);
+        let pause = choose_poll_interval(status.manifest.tlp, started_at);
         std::thread::sleep(pause.min(time_left));
         status = client.get(target)?;
         bar.set_position(status.bytes_here);
@@ -143,7 +143,7 @@ fn print_problem_if_new(status: &AttachmentSummary, last: &mut Option<String>, b
 }
 
 /// Returns the time between two polls for an attachment with the label `tlp`.
-fn choose_poll_pause(tlp: Tlp, started_at: Instant) -> Duration {
+fn choose_poll_interval(tlp: Tlp, started_at: Instant) -> Duration {
     // Each poll for TLP:RED adds an entry to the access log, so those polls slow down over time.
     if tlp == Tlp::Red { started_at.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE }
 }

@@ -95,7 +95,7 @@ impl FetchManager {
     }
 
     /// Resumes fetches after a restart, and deletes those that failed a day ago or have stalled for a week. Blocks.
-    pub(crate) fn resume_or_expire(&self) -> Result<(), ServiceError> {
+    pub(crate) fn resume_or_expire_fetches(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let now = self.context.log.now();
         for item in self.context.directory.list_entries()?.into_iter().filter(|item| item.stage == FileStage::Partial) {
@@ -215,7 +215,7 @@ impl FetchManager {
                 Err(interruption) => interruption,
             };
 
-            let problem = self.classify_interruption(interruption, &stored.origin, &mut mismatches)?;
+            let problem = self.decide_retry_after_interruption(interruption, &stored.origin, &mut mismatches)?;
             self.update_fetch_state(item, |fetch| fetch.problem = Some(problem));
             pause = if item.stored_bytes() > before { PAUSE_MIN } else { pause };
             tokio::time::sleep(pause).await;
@@ -248,7 +248,7 @@ impl FetchManager {
 
     /// Decides whether to try again after the download of an attachment from the hub `origin` has broken off. `Ok`
     /// means retry later, and `Err` means give up. Both carry the reason to show to the user.
-    fn classify_interruption(
+    fn decide_retry_after_interruption(
         &self,
         interruption: FetchInterruption,
         origin: &HubId,
@@ -346,7 +346,7 @@ mod tests {
         }
         let kept_after = |seconds| {
             hub.pass(seconds);
-            fetches.resume_or_expire().unwrap();
+            fetches.resume_or_expire_fetches().unwrap();
             ids.map(|id| FileStage::Partial.path(&context.directory.path, &id).exists())
         };
 

@@ -63,7 +63,7 @@ pub(super) async fn fetch_missing_chunks(
     // Find where to resume. Chunks that a crash may have left half written are checked against that list.
     let first_missing =
         block_in_place(|| file.recover(|number, chunk| Ok(chunks::matches_digest(&digests, number, &chunk))))?;
-    item.set_stored_bytes(layout.bytes_before(first_missing));
+    item.set_stored_bytes(layout.plaintext_bytes_before_chunk(first_missing));
 
     // Download the rest, while the writer verifies and stores chunks in the background. Finish the writer even
     // after an error, so that the next turn can resume from what has arrived.
@@ -110,7 +110,7 @@ struct MissingChunks {
 
 impl MissingChunks {
     /// Requests chunks from `next` on while chunk `current` is still arriving. Returns the first that is not requested.
-    async fn request_ahead(
+    async fn request_upcoming_chunks(
         &self,
         stream: &mut AttachmentStream,
         current: u32,
@@ -166,7 +166,7 @@ async fn receive_chunks(
 
     for number in missing.first..total {
         // Keep requests in flight, so that the sender never idles. None is added after the deadline.
-        next_to_request = missing.request_ahead(stream, number, next_to_request, deadline).await;
+        next_to_request = missing.request_upcoming_chunks(stream, number, next_to_request, deadline).await;
         if number == next_to_request {
             // The turn is over, and every requested chunk has arrived.
             break;
@@ -197,7 +197,7 @@ async fn load_or_fetch_digests(
     root: &[u8; 32],
 ) -> Result<Vec<u8>, FetchInterruption> {
     if let Some(stored) =
-        block_in_place(|| file.read_digests().ok().filter(|stored| chunks::compute_root(stored) == *root))
+        block_in_place(|| file.read_digests().ok().filter(|stored| chunks::compute_root_digest(stored) == *root))
     {
         return Ok(stored);
     }
@@ -206,7 +206,7 @@ async fn load_or_fetch_digests(
     let _ = stream.ask(request).await;
     let digests = stream.piece(file.layout.digest_table_len()).await?;
     block_in_place(|| {
-        if chunks::compute_root(&digests) != *root {
+        if chunks::compute_root_digest(&digests) != *root {
             return Err(FetchInterruption::Mismatch(AttachmentPiece::Digests));
         }
         // Discard any chunks that were verified against different digests.

@@ -46,7 +46,7 @@ impl AttachmentDownload {
             parse_range(range.and_then(|range| range.to_str().ok()).unwrap_or_default(), content.manifest.size);
         let has_body = method == Method::GET && requested_range != RequestedRange::Unsatisfiable;
         if has_body {
-            reader.record_access(AccessAction::Downloaded, id)?;
+            reader.write_access_log_entry(AccessAction::Downloaded, id)?;
         }
         Ok(Self { content, requested_range, has_body })
     }

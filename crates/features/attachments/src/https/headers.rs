@@ -20,14 +20,14 @@ pub(super) enum RequestedRange {
 }
 
 pub(super) fn parse_range(header: &str, size: u64) -> RequestedRange {
-    match parse_bounds(header, size) {
+    match parse_byte_range_bounds(header, size) {
         None => RequestedRange::Whole,
         Some(range) if range.is_empty() => RequestedRange::Unsatisfiable,
         Some(range) => RequestedRange::Part(range),
     }
 }
 
-fn parse_bounds(header: &str, size: u64) -> Option<Range<u64>> {
+fn parse_byte_range_bounds(header: &str, size: u64) -> Option<Range<u64>> {
     let (_, range) = header.trim().split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
     match range.trim().split_once('-')? {
         ("", count) => Some(size.saturating_sub(parse_decimal(count)?)..size),

@@ -20,7 +20,7 @@ const QUOTED_CHARS_MAX: usize = 40;
 pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload, String> {
     // Each step removes the keys that it knows from `pairs`.
     let mut pairs = parse_metadata(header)?;
-    let only = take_only_flag(&mut pairs)?;
+    let only = take_named_recipients_only_flag(&mut pairs)?;
     let description = take_description(&mut pairs)?;
 
     let label = take_value(&mut pairs, "label")
@@ -46,7 +46,7 @@ pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload,
 }
 
 /// Removes and parses the flag `only`, which is set even if it has no value.
-fn take_only_flag(pairs: &mut BTreeMap<&str, String>) -> Result<bool, &'static str> {
+fn take_named_recipients_only_flag(pairs: &mut BTreeMap<&str, String>) -> Result<bool, &'static str> {
     match pairs.remove("only").as_deref() {
         None | Some("false") => Ok(false),
         Some("" | "true") => Ok(true),

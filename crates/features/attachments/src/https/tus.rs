@@ -293,7 +293,7 @@ impl AttachmentRoutes {
     /// Records in the access log that `account` has published an attachment.
     fn log_publication(&self, account: &Account, id: &ObjectUuid) {
         let reader = self.access.reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new());
-        if let Err(error) = reader.record_access(AccessAction::Published, id) {
+        if let Err(error) = reader.write_access_log_entry(AccessAction::Published, id) {
             tracing::error!(%error, "cannot record a published attachment in the access log");
         }
     }

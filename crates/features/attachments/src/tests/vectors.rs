@@ -35,7 +35,7 @@ fn chunks_and_roots_are_those_of_the_vectors() {
         let mut digests = Vec::new();
         for (number, plain) in (0u32..).zip(content[..size].chunks(CHUNK_BYTES as usize)) {
             let expected = &case["chunks"][number as usize];
-            let mut chunk = chunks::allocate_buffer();
+            let mut chunk = chunks::allocate_chunk_encryption_buffer();
             chunk.extend_from_slice(plain);
             cipher
                 .seal_with_nonce(
@@ -51,7 +51,7 @@ fn chunks_and_roots_are_those_of_the_vectors() {
             assert_eq!(cipher.open(ChunkPosition::Chunk(number + 1), &mut chunk), None, "in another place");
         }
         assert_eq!(
-            (chunks::compute_root(&digests), HEXLOWER.encode(&sha256(&[&content[..size]]))),
+            (chunks::compute_root_digest(&digests), HEXLOWER.encode(&sha256(&[&content[..size]]))),
             (manifest.root, manifest.sha256)
         );
     }

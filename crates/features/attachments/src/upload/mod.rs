@@ -72,7 +72,7 @@ impl UploadService {
         request: &NewUpload,
     ) -> Result<PublishResponse, ServiceError> {
         let query = PublishQuery { dry_run: true, plan_out: false, ..request.query.clone() };
-        block_in_place(|| self.plan_with_placeholders(uploader, new_id()?, request, &query))
+        block_in_place(|| self.plan_release_with_placeholder_digests(uploader, new_id()?, request, &query))
     }
 
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
@@ -105,7 +105,7 @@ impl UploadService {
         id: &ObjectUuid,
     ) -> Result<Option<String>, ServiceError> {
         block_in_place(|| {
-            let slot = self.find_own_slot(uploader, id)?;
+            let slot = self.find_upload_owned_by(uploader, id)?;
             Ok(self.register.load_secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
         })
     }
@@ -168,14 +168,14 @@ impl UploadService {
     }
 
     /// Plans the release with placeholder digests and key, before the content is known.
-    fn plan_with_placeholders(
+    fn plan_release_with_placeholder_digests(
         &self,
         uploader: Uploader,
         id: ObjectUuid,
         request: &NewUpload,
         query: &PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        self.context.require_writer()?;
+        self.context.require_writable_storage()?;
         let manifest = manifest_from_request(id, request, ("e".repeat(64), [0xee; 32]))?;
         self.context.publisher.plan_manifest(uploader.user(), &encode_manifest(&manifest, [0xee; 32]), query)
     }
@@ -192,7 +192,7 @@ impl UploadService {
         let id = new_id()?;
         let uploader_name = uploader.name();
         let now = self.context.log.now();
-        self.plan_with_placeholders(uploader, id, &request, &request.query)?;
+        self.plan_release_with_placeholder_digests(uploader, id, &request, &request.query)?;
 
         // List the open uploads: those that are neither published (`answer`) nor expired. The lock keeps two
         // requests from taking the last free place.
@@ -202,7 +202,7 @@ impl UploadService {
         let own_slots = Vec::from_iter(unfinished.iter().filter(|slot| slot.entry().uploader == uploader_name));
 
         // A repeated request resumes its upload, and so does not count against the limits.
-        if let Some(existing_id) = self.find_resumable(&own_slots, &request)? {
+        if let Some(existing_id) = self.find_resumable_upload(&own_slots, &request)? {
             return Ok(existing_id);
         }
         check_upload_limits(own_slots.len(), unfinished.len())?;
@@ -219,7 +219,7 @@ impl UploadService {
     }
 
     /// Finds the upload among `slots` that began with the same request and fingerprint, and still has its file.
-    fn find_resumable(
+    fn find_resumable_upload(
         &self,
         slots: &[&Arc<UploadSlot>],
         request: &NewUpload,
@@ -239,8 +239,8 @@ impl UploadService {
         Ok(None)
     }
 
-    fn find_own_slot(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
-        self.context.require_writer()?;
+    fn find_upload_owned_by(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
+        self.context.require_writable_storage()?;
         self.register
             .get(id)?
             .filter(|slot| slot.entry().uploader == uploader.name())
@@ -252,7 +252,7 @@ impl UploadService {
         uploader: Uploader,
         id: &ObjectUuid,
     ) -> Result<UploadGuard, ServiceError> {
-        let find = || self.find_own_slot(uploader, id);
+        let find = || self.find_upload_owned_by(uploader, id);
         let slot = block_in_place(find)?;
         let interrupt = self.stop.child_token();
         std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
@@ -333,7 +333,7 @@ impl UploadService {
 
         // Receiving may have taken hours, so extend the expiry once more.
         self.extend_expiry(&guard.slot)?;
-        convert_body_end(end, self.read_status(&mut guard)?)
+        body_end_to_append_result(end, self.read_status(&mut guard)?)
     }
 
     fn extend_expiry(&self, slot: &UploadSlot) -> Result<(), AppendError> {
@@ -363,7 +363,7 @@ async fn yields_more_bytes(body: &mut AppendBody, interrupt: &CancellationToken)
 }
 
 /// Converts the way in which a body ended to the result of its append. `status` is from after the append.
-fn convert_body_end(end: UploadBodyEnd, status: UploadStatus) -> Result<UploadStatus, AppendError> {
+fn body_end_to_append_result(end: UploadBodyEnd, status: UploadStatus) -> Result<UploadStatus, AppendError> {
     match end {
         UploadBodyEnd::Complete => Ok(status),
         UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(status.offset)),

@@ -98,7 +98,7 @@ impl UploadService {
 
         // If the client has stated the file's hash and the content differs, discard the upload and fail.
         let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
-        self.verify_or_discard(&manifest, options.sha256.as_deref())?;
+        self.verify_checksum_or_discard_upload(&manifest, options.sha256.as_deref())?;
 
         let publisher = &self.context.publisher;
         let item = self.get_or_open_session(guard)?.item.clone();
@@ -134,7 +134,7 @@ impl UploadService {
     }
 
     /// Deletes the upload and fails if its content does not have the SHA-256 that the client expects.
-    fn verify_or_discard(&self, manifest: &Manifest, sha256: Option<&str>) -> Result<(), ServiceError> {
+    fn verify_checksum_or_discard_upload(&self, manifest: &Manifest, sha256: Option<&str>) -> Result<(), ServiceError> {
         if sha256.is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
             self.discard(&manifest.id)?;
             let error = ServiceError::integrity_error(

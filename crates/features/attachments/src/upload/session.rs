@@ -66,7 +66,7 @@ impl UploadSession {
 
         let tail = PartialChunkFile::load_and_repair(
             directory.tail_path(&item.id),
-            file.layout.bytes_before(chunks),
+            file.layout.plaintext_bytes_before_chunk(chunks),
             &cipher,
         )?;
         let hash = (chunks == 0).then(|| Hash::new(&SHA256));
@@ -76,7 +76,7 @@ impl UploadSession {
     }
 
     pub(super) fn offset(&self) -> u64 {
-        self.file.layout.bytes_before(self.chunks) + self.tail.bytes as u64
+        self.file.layout.plaintext_bytes_before_chunk(self.chunks) + self.tail.bytes as u64
     }
 
     /// Appends one request body to a resumable upload, and returns how the body ended. What has arrived is kept
@@ -127,7 +127,7 @@ impl UploadSession {
         if chunks > self.chunks {
             self.chunks = chunks;
             self.hash = hash;
-            self.tail.reset_to_offset(self.file.layout.bytes_before(chunks))?;
+            self.tail.reset_to_offset(self.file.layout.plaintext_bytes_before_chunk(chunks))?;
         }
         self.tail.append(&self.cipher, partial_chunk)
     }
@@ -145,7 +145,7 @@ impl UploadSession {
     ) -> io::Result<(UploadBodyEnd, Vec<u8>)> {
         let layout = self.file.layout;
         let mut offset = self.offset();
-        let mut buffer = chunks::allocate_buffer();
+        let mut buffer = chunks::allocate_chunk_encryption_buffer();
 
         let end = loop {
             let piece = match read_next_piece(&mut body, interrupt).await {
@@ -181,7 +181,7 @@ impl UploadSession {
     ) -> io::Result<()> {
         let layout = self.file.layout;
         while !piece.is_empty() {
-            let chunk_end = layout.bytes_before(pipeline.next + 1);
+            let chunk_end = layout.plaintext_bytes_before_chunk(pipeline.next + 1);
             let room_in_chunk = (chunk_end - offset) as usize;
             let (in_chunk, beyond_chunk) = piece.split_at(piece.len().min(room_in_chunk));
             buffer.extend_from_slice(in_chunk);
@@ -197,11 +197,11 @@ impl UploadSession {
 
     /// Takes the complete chunk `number` out of `buffer`, with any beginning that an earlier request has stored.
     fn take_chunk(&self, number: u32, buffer: &mut Vec<u8>) -> io::Result<Vec<u8>> {
-        self.prepend_stored_tail(number, std::mem::replace(buffer, chunks::allocate_buffer()))
+        self.prepend_stored_partial_chunk(number, std::mem::replace(buffer, chunks::allocate_chunk_encryption_buffer()))
     }
 
     /// Prepends the bytes that earlier appends stored for chunk `number`, if any.
-    fn prepend_stored_tail(&self, number: u32, end: Vec<u8>) -> io::Result<Vec<u8>> {
+    fn prepend_stored_partial_chunk(&self, number: u32, end: Vec<u8>) -> io::Result<Vec<u8>> {
         if number != self.chunks || self.tail.bytes == 0 {
             return Ok(end);
         }
@@ -214,7 +214,7 @@ impl UploadSession {
     pub(super) fn compute_digests(&mut self, stop: &CancellationToken) -> io::Result<(String, [u8; 32])> {
         let hash = self.hash.take().map_or_else(|| self.rehash_file(stop), Ok)?;
         let sha256 = HEXLOWER.encode(self.hash.insert(hash).clone().finish().as_ref());
-        Ok((sha256, chunks::compute_root(&self.file.read_digests()?)))
+        Ok((sha256, chunks::compute_root_digest(&self.file.read_digests()?)))
     }
 
     fn rehash_file(&self, stop: &CancellationToken) -> io::Result<Hash> {

@@ -46,7 +46,7 @@ impl PartialChunkFile {
         Ok(buffer)
     }
 
-    /// Durably adds the content of a [`chunks::allocate_buffer`].
+    /// Durably adds the content of a [`chunks::allocate_chunk_encryption_buffer`].
     pub(super) fn append(&mut self, cipher: &ChunkCipher, mut buffer: Vec<u8>) -> io::Result<()> {
         let bytes = buffer.len() - NONCE_BYTES;
         if bytes == 0 {
@@ -82,7 +82,7 @@ impl PartialChunkFile {
             stored => stored?,
         };
 
-        let mut buffer = chunks::allocate_buffer();
+        let mut buffer = chunks::allocate_chunk_encryption_buffer();
         let mut length = 0;
         let mut rest = stored.as_mut_slice();
         while let Some((head, after)) = rest.split_first_chunk_mut::<4>() {

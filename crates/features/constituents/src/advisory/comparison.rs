@@ -64,7 +64,7 @@ fn match_name_with_version<'p>(
 }
 
 /// Whether the registered product is one of several models that the listed name has, like `Relay 670` in `Relay 670/650`.
-pub(super) fn is_listed_model(product: &RegisteredProduct, listed: &ListedProduct) -> bool {
+pub(super) fn matches_any_listed_model(product: &RegisteredProduct, listed: &ListedProduct) -> bool {
     listed.models.iter().any(|model| matches!(product.find_best_fit(model, false), Some((NameFit::Whole, _))))
 }
 
@@ -93,7 +93,10 @@ pub(super) fn compare_product_versions<'a>(
 }
 
 fn contains_version(series: Option<&ProductVersionSet>, versions: &ProductVersionSet, version: &str) -> Option<bool> {
-    match (series.map_or(Some(true), |series| series.contains_as_series(version)), versions.contains(version)) {
+    match (
+        series.map_or(Some(true), |series| series.contains_version_including_patch_releases(version)),
+        versions.contains(version),
+    ) {
         // In `SINAMICS V20` below 3.0, the number in the name is not on the scale of the range.
         (Some(true), Some(false)) if series.is_some() && !versions.shares_major_version(version) => None,
         (Some(false), _) | (_, Some(false)) => Some(false),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use self::comparison::{NameMatch, ProductComparison, compare_product_versions, is_listed_model, match_name};
+use self::comparison::{NameMatch, ProductComparison, compare_product_versions, match_name, matches_any_listed_model};
 use self::tree::{AdvisoryProductTree, ListedProduct, get_text, iter_array_field};
 use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, find_most_severe_verdict};
 use crate::product::{NameFit, RegisteredProduct, build_lookup_keys};
@@ -71,7 +71,7 @@ impl AdvisoryVulnerability {
     }
 
     /// Gathers the products that have no status, so that they can still match, as uncertain.
-    fn from_unstated_products(document: &Value, tree: &AdvisoryProductTree, findings: &[Self]) -> Self {
+    fn collect_products_without_status(document: &Value, tree: &AdvisoryProductTree, findings: &[Self]) -> Self {
         let mut products_with_status = Vec::new();
         for (vulnerability, finding) in iter_array_field(document, "vulnerabilities").zip(findings) {
             products_with_status.extend(finding.statuses.iter().map(|(product, _)| *product));
@@ -124,7 +124,7 @@ impl Advisory {
         for vulnerability in iter_array_field(document, "vulnerabilities") {
             findings.push(AdvisoryVulnerability::from_csaf(vulnerability, &tree, &group_positions));
         }
-        let unstated = AdvisoryVulnerability::from_unstated_products(document, &tree, &findings);
+        let unstated = AdvisoryVulnerability::collect_products_without_status(document, &tree, &findings);
         Self { tree, title, groups, findings, unstated, is_exercise, match_cache: Mutex::default() }
     }
 
@@ -170,7 +170,7 @@ impl Advisory {
         Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, &title.label) })
     }
 
-    fn match_without_status(
+    fn match_products_lacking_status(
         &self,
         asset: &str,
         compared: &[Option<ProductComparison<'_>>],
@@ -234,7 +234,8 @@ impl Advisory {
         let best = found.iter().map(|(_, name)| name.fit).max();
 
         // A list of models is the exception. It remains a partial fit, since a slash may also mark a variant.
-        let has_model = |at: usize| self.tree.listed.get(at).is_some_and(|listed| is_listed_model(product, listed));
+        let has_model =
+            |at: usize| self.tree.listed.get(at).is_some_and(|listed| matches_any_listed_model(product, listed));
         found.retain(|(at, name)| Some(name.fit) == best || (best == Some(NameFit::Whole) && has_model(*at)));
         found
     }
@@ -255,15 +256,19 @@ impl Advisory {
             }
         }
 
-        let reasons = self.collect_reasons(asset, &comparisons);
+        let reasons = self.group_vulnerability_matches_by_verdict(asset, &comparisons);
         if reasons.is_empty() {
-            return Vec::from_iter(self.match_without_status(asset, &comparisons));
+            return Vec::from_iter(self.match_products_lacking_status(asset, &comparisons));
         }
         reasons
     }
 
     /// Assesses each vulnerability. Those with the same verdict share one reason, which lists each fix once.
-    fn collect_reasons(&self, asset: &str, comparisons: &[Option<ProductComparison<'_>>]) -> Vec<AssetMatchReason> {
+    fn group_vulnerability_matches_by_verdict(
+        &self,
+        asset: &str,
+        comparisons: &[Option<ProductComparison<'_>>],
+    ) -> Vec<AssetMatchReason> {
         let mut reasons = BTreeMap::<ProductVerdict, AssetMatchReason>::new();
         let mut seen_fixes = HashSet::new();
         for finding in &self.findings {

@@ -66,7 +66,7 @@ struct BranchContext<'d> {
 
 impl<'d> BranchContext<'d> {
     /// Adds what `branch` states: a vendor, a family, a product or a version.
-    fn with_branch(mut self, branch: &'d Value) -> Self {
+    fn descend_into_branch(mut self, branch: &'d Value) -> Self {
         let name = get_text(branch, "name");
         match get_text(branch, "category").unwrap_or_default() {
             "vendor" => self.vendor = name.unwrap_or_default(),
@@ -174,7 +174,7 @@ impl AdvisoryProductTree {
     /// The recursion is bounded by the JSON parser's depth limit.
     fn add_branches<'d>(&mut self, parent: &'d Value, above: BranchContext<'d>) {
         for branch in iter_array_field(parent, "branches") {
-            let here = above.with_branch(branch);
+            let here = above.descend_into_branch(branch);
             if let Some(product) = branch.get("product") {
                 self.add_product(product, here);
             }

@@ -101,8 +101,10 @@ pub(super) fn find_most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdi
     // Judge each hit that matters, and group the entries by their verdict.
     let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
     let mut contradictions = ContradictionCache::new();
-    for hit in select_decisive_hits(hits, &direct) {
-        let Some((status, doubt)) = assess_hit(hit, &direct, &mut contradictions) else { continue };
+    for hit in filter_out_redundant_hits(hits, &direct) {
+        let Some((status, doubt)) = decide_verdict_checking_contradictions(hit, &direct, &mut contradictions) else {
+            continue;
+        };
 
         // A clear statement that the product is safe overrides uncertain matches, but not certain ones.
         if doubt.is_none() || !is_known_safe {
@@ -114,24 +116,28 @@ pub(super) fn find_most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdi
     verdicts.pop_first()
 }
 
-/// Results of [`find_contradiction`], which depend only on a comparison's `is_bounded` and `nearness`. An advisory may
+/// Results of [`find_evidence_against_affected_status`], which depend only on a comparison's `is_bounded` and `nearness`. An advisory may
 /// list thousands of versions.
 type ContradictionCache = HashMap<(bool, Option<usize>), Option<MatchUncertainty>>;
 
 /// Decides the verdict for one hit. "Affected" becomes uncertain if one of the `direct` hits contradicts it.
-fn assess_hit(hit: &Hit<'_>, direct: &[&Hit<'_>], cache: &mut ContradictionCache) -> Option<ProductVerdict> {
+fn decide_verdict_checking_contradictions(
+    hit: &Hit<'_>,
+    direct: &[&Hit<'_>],
+    cache: &mut ContradictionCache,
+) -> Option<ProductVerdict> {
     let verdict = decide_verdict(hit.status, hit.relation, hit.comparison)?;
     if verdict != (AssetMatchStatus::Affected, None) {
         return Some(verdict);
     }
 
     let cached = cache.entry((hit.comparison.is_bounded, hit.comparison.nearness));
-    let doubt = *cached.or_insert_with(|| find_contradiction(hit.comparison, direct));
+    let doubt = *cached.or_insert_with(|| find_evidence_against_affected_status(hit.comparison, direct));
     Some(if doubt.is_some() { (AssetMatchStatus::Uncertain, doubt) } else { verdict })
 }
 
 /// Leaves out the hits that add nothing to the `direct` ones.
-fn select_decisive_hits<'h, 'a>(hits: &'h [Hit<'a>], direct: &[&Hit<'_>]) -> Vec<&'h Hit<'a>> {
+fn filter_out_redundant_hits<'h, 'a>(hits: &'h [Hit<'a>], direct: &[&Hit<'_>]) -> Vec<&'h Hit<'a>> {
     let direct_entries: HashSet<usize> = direct.iter().map(|hit| hit.entry).collect();
     let lists_affected =
         direct.iter().any(|hit| matches!(hit.status, ProductStatus::Affected | ProductStatus::LastAffected));
@@ -147,7 +153,10 @@ fn select_decisive_hits<'h, 'a>(hits: &'h [Hit<'a>], direct: &[&Hit<'_>]) -> Vec
 }
 
 /// Why a product that counts as affected may not be, given the `others` that have the same name.
-fn find_contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option<MatchUncertainty> {
+fn find_evidence_against_affected_status(
+    affected: ProductComparison<'_>,
+    others: &[&Hit<'_>],
+) -> Option<MatchUncertainty> {
     let affected_models: HashSet<&[String]> = others
         .iter()
         .filter(|hit| hit.is_affected() && hit.comparison.is_inside == Some(true))
@@ -161,7 +170,7 @@ fn find_contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> O
         if is_unaffected_model && affected.fit != NameFit::OrderNumber {
             return Some(MatchUncertainty::Model);
         }
-        if affected.has_version && suggests_fix(affected, hit) {
+        if affected.has_version && suggests_registered_version_is_fixed(affected, hit) {
             return Some(MatchUncertainty::Fix);
         }
     }
@@ -169,7 +178,7 @@ fn find_contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> O
 }
 
 /// Whether `hit` suggests that the registered version is fixed, although it counts as `affected`.
-fn suggests_fix(affected: ProductComparison<'_>, hit: &Hit<'_>) -> bool {
+fn suggests_registered_version_is_fixed(affected: ProductComparison<'_>, hit: &Hit<'_>) -> bool {
     let other = hit.comparison;
 
     // All versions are said to be affected, and yet the registered one is fixed or exempt.

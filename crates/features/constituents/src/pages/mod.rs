@@ -16,7 +16,7 @@ use cresset_ui::{
 };
 
 use crate::audience::{ConcernedAccount, ConcernedAccounts};
-use crate::csv::{render_audience_csv, render_concerns_csv};
+use crate::csv::{render_concerned_accounts_csv, render_concerns_csv};
 use crate::feed::{ConcernList, ConcernSelection, ITEMS_MAX};
 use crate::item::{ObjectHead, ReasonVisibility};
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
@@ -69,20 +69,20 @@ struct ReasonLine {
 
 pub(crate) fn build_router(concerns: Arc<ConcernService>) -> Router {
     Router::new()
-        .route("/objects/{uuid}/constituents", get(show_audience))
-        .route("/objects/{uuid}/constituents.csv", get(download_audience))
+        .route("/objects/{uuid}/constituents", get(show_concerned_accounts))
+        .route("/objects/{uuid}/constituents.csv", get(download_concerned_accounts_csv))
         .route("/constituents/{id}", get(show_account_concerns))
         .route("/constituents/{id}/concerns.csv", get(download_account_concerns))
         .with_state(concerns)
 }
 
-async fn show_audience(
+async fn show_concerned_accounts(
     State(concerns): Service,
     viewer: Viewer,
     Path(id): Path<String>,
     query: FormFields,
 ) -> PageResult {
-    let audience = load_audience(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
+    let audience = load_concerned_accounts(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
     let total = audience.count();
     let excluded = audience.count_without_read_access();
     let pager = Pager::with_page_size(&query, total, ACCOUNTS_PER_PAGE, false);
@@ -95,11 +95,15 @@ async fn show_audience(
     render(&AudiencePage { page, object: audience.object, total, excluded, pager, rows })
 }
 
-async fn download_audience(State(concerns): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let audience = load_audience(concerns, &viewer, &id, CSV_EXPORT).await?;
+async fn download_concerned_accounts_csv(
+    State(concerns): Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+) -> PageResult {
+    let audience = load_concerned_accounts(concerns, &viewer, &id, CSV_EXPORT).await?;
     viewer
         .run_blocking_for_page(move || {
-            Ok(build_csv_response("constituents", &audience.object.uuid, render_audience_csv(&audience)))
+            Ok(build_csv_response("constituents", &audience.object.uuid, render_concerned_accounts_csv(&audience)))
         })
         .await
 }
@@ -135,7 +139,7 @@ async fn download_account_concerns(
     Ok(build_csv_response(name, &account.id.to_string(), format!("\u{feff}{}", render_concerns_csv(&found, true))))
 }
 
-async fn load_audience(
+async fn load_concerned_accounts(
     concerns: Arc<ConcernService>,
     viewer: &Viewer,
     id: &str,

@@ -124,7 +124,7 @@ fn split_words_and_order_numbers(product: &str) -> (Vec<Word>, Vec<String>) {
     // After splitting at brackets, every second part is inside a pair of them.
     for (at, part) in product.split(['(', ')']).take(NAME_PARTS_MAX).enumerate() {
         let is_bracketed = at % 2 == 1;
-        if is_bracketed && let Some(number) = parse_bracketed_number(part) {
+        if is_bracketed && let Some(number) = parse_bracketed_order_number(part) {
             numbers.push(number);
             continue;
         }
@@ -157,7 +157,7 @@ fn split_name_part(part: &str, is_bracketed: bool, preceding: &[Word]) -> Vec<Wo
 
 /// Reads a text in brackets as an order number, if it is long, is not a list, and at least two fifths of it are
 /// digits.
-fn parse_bracketed_number(text: &str) -> Option<String> {
+fn parse_bracketed_order_number(text: &str) -> Option<String> {
     let number = parse_order_number(text)?;
     let digits = number.bytes().filter(u8::is_ascii_digit).count();
     let is_number = number.len() >= BRACKETED_NUMBER_BYTES_MIN && digits * 5 >= number.len() * 2 && !text.contains(',');

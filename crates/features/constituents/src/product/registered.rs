@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_interop::assets::{Product, ProductNotation};
 
 use super::listed::{ListedName, NameRole, parse_order_number};
-use super::version::{is_revision, split_name_and_version};
+use super::version::{is_r_prefixed_version, split_name_and_version};
 use super::words::{
     Word, contains_required_words_in_order, find_vendor_prefix_ends, join_words, mark_suffixes_optional, split_words,
 };
@@ -88,7 +88,7 @@ impl Spelling {
     fn guess_trailing_version(name: &str, version: Option<&str>) -> Option<Self> {
         let (rest, last) = name.rsplit_once(' ')?;
         let is_number = last.bytes().all(|byte| byte.is_ascii_digit());
-        if !is_number && !is_revision(last) {
+        if !is_number && !is_r_prefixed_version(last) {
             return None;
         }
         Some(Self { may_be_model: is_number, ..Self::new(rest, version.or(Some(last))) })
@@ -97,7 +97,7 @@ impl Spelling {
     /// Guesses other readings of a plain name: with its last word as a version, and with its abbreviations spelt out.
     fn guess_alternatives(name: &str, version: Option<&str>) -> Vec<Self> {
         let mut guesses = Vec::from_iter(Self::guess_trailing_version(name, version));
-        let long_name = expand_short_names(name);
+        let long_name = expand_product_abbreviations(name);
         if long_name != name {
             guesses.push(Self::new(&long_name, version));
             guesses.extend(Self::guess_trailing_version(&long_name, version));
@@ -245,13 +245,15 @@ impl RegisteredProduct {
         } else {
             // The registered name may begin with the vendor.
             let as_written = match_words(registered, name, has_vendor);
-            as_written.max(match_after_vendor(registered, name)).max(match_after_extended_vendor_name(registered, name))
+            as_written
+                .max(match_name_without_vendor_prefix(registered, name))
+                .max(match_after_extended_vendor_name(registered, name))
         }
     }
 }
 
 /// Spells out the abbreviations in a name, such as `rhel`.
-fn expand_short_names(name: &str) -> String {
+fn expand_product_abbreviations(name: &str) -> String {
     let expand = |word| SHORT_NAMES.iter().find(|(short, _)| *short == word).map_or(word, |(_, long)| *long);
     Vec::from_iter(name.split(' ').map(expand)).join(" ")
 }
@@ -269,7 +271,7 @@ fn is_same_vendor(registered: &[Word], listed: &[Word]) -> bool {
 }
 
 /// Compares `Acme Envoy` with the `Envoy` of `Acme`.
-fn match_after_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
+fn match_name_without_vendor_prefix(registered: &[Word], name: &ListedName) -> Option<NameFit> {
     let ends = name.vendors.iter().flat_map(|vendor| find_vendor_prefix_ends(registered, vendor));
     ends.filter_map(|end| match_words(registered.get(end..)?, name, true)).max()
 }
@@ -281,14 +283,14 @@ fn match_after_extended_vendor_name(registered: &[Word], name: &ListedName) -> O
         // `Acme Medical` is not `Acme Energy`.
         let is_complete = |end: &usize| vendor.iter().skip(*end).all(Word::is_company_word);
         for end in find_vendor_prefix_ends(registered, vendor).into_iter().filter(is_complete) {
-            best = best.max(match_after_business_word(registered.get(end..).unwrap_or_default(), name));
+            best = best.max(match_name_skipping_industry_prefix(registered.get(end..).unwrap_or_default(), name));
         }
     }
     best.min(Some(NameFit::Part))
 }
 
 /// If `words` begin with a line of business, as in `Energy Ltd Envoy`, compares the product after it with `name`.
-fn match_after_business_word(words: &[Word], name: &ListedName) -> Option<NameFit> {
+fn match_name_skipping_industry_prefix(words: &[Word], name: &ListedName) -> Option<NameFit> {
     let (business, rest) = words.split_first()?;
     if !business.is_any_of(&BUSINESSES) {
         return None;

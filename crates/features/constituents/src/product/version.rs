@@ -96,7 +96,7 @@ impl ProductVersionSet {
     }
 
     /// Like [`Self::contains`], for the version in a product's name: `V7.4` includes 7.4.1 and 7.4 SP1.
-    pub(crate) fn contains_as_series(&self, version: &str) -> Option<bool> {
+    pub(crate) fn contains_version_including_patch_releases(&self, version: &str) -> Option<bool> {
         match self.constraints.as_deref()? {
             [(Is | UpTo, series)] if has_numeric_prefix(version, series) => Some(true),
             _ => self.contains(version),
@@ -237,7 +237,7 @@ fn parse_word_into_bounds(
         return Some(());
     }
 
-    widen_last_exact_version(bounds, version)
+    convert_last_version_to_bound(bounds, version)
 }
 
 /// Adds `version` with its operator. Returns `None` if it may itself be a range.
@@ -262,7 +262,7 @@ fn add_version_bound(
 
 /// Turns the preceding exact version into a bound, as `word` says: "earlier", "later", or `~`, which stands for "to".
 /// Returns `None` for any other word. Only `~` may come without such a version.
-fn widen_last_exact_version(bounds: &mut [(VersionOperator, String)], word: &str) -> Option<()> {
+fn convert_last_version_to_bound(bounds: &mut [(VersionOperator, String)], word: &str) -> Option<()> {
     let Some((last @ Is, _)) = bounds.last_mut() else { return (word == "~").then_some(()) };
     if word == "~" || UPWARDS.contains(&word) {
         *last = AtLeast;
@@ -375,7 +375,7 @@ fn may_be_range(word: &str) -> bool {
 }
 
 /// Whether a word is like `r6.05`, which may be a version or a part of the name.
-pub(super) fn is_revision(word: &str) -> bool {
+pub(super) fn is_r_prefixed_version(word: &str) -> bool {
     word.strip_prefix(['r', 'R']).is_some_and(|number| starts_like_version(number) && number.contains('.'))
 }
 

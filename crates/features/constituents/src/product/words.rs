@@ -113,15 +113,15 @@ pub(super) fn find_vendor_prefix_ends(name: &[Word], vendor: &[Word]) -> Vec<usi
     }
 
     // It may also follow each legal form after that, such as "AG" or "Inc".
-    while let Some(next) = ends.last().and_then(|end| find_company_form_end(name, *end)) {
+    while let Some(next) = ends.last().and_then(|end| find_company_legal_suffix_end(name, *end)) {
         ends.push(next);
     }
     ends
 }
 
 /// Finds the end of a legal form that begins at `start`. It has up to three words, like `S.p.A.`.
-fn find_company_form_end(name: &[Word], start: usize) -> Option<usize> {
-    (start + 1..=start + 3).rfind(|end| name.get(start..*end).is_some_and(is_company_form))
+fn find_company_legal_suffix_end(name: &[Word], start: usize) -> Option<usize> {
+    (start + 1..=start + 3).rfind(|end| name.get(start..*end).is_some_and(is_company_legal_suffix))
 }
 
 /// Whether `prefix` is some leading words of the vendor, joined.
@@ -133,7 +133,7 @@ fn is_vendor_prefix(prefix: &str, vendor: &[Word]) -> bool {
     }
 }
 
-fn is_company_form(words: &[Word]) -> bool {
+fn is_company_legal_suffix(words: &[Word]) -> bool {
     match words {
         [word] => word.is_company_word(),
         letters => {
@@ -164,7 +164,7 @@ pub(super) fn contains_required_words_in_order(
         let Some(word) = sought.get(at) else { return reached & (1 << name.len()) != 0 };
 
         // Match this sought word alone (`after_one`), or joined with the next (`after_two`).
-        let (after_one, after_two) = match_next_words(reached, sought, at, name);
+        let (after_one, after_two) = advance_word_match_positions(reached, sought, at, name);
         reached_next |= after_one;
 
         // Advance by one sought word. An optional one may also be left out, which keeps the old positions.
@@ -190,7 +190,7 @@ fn extend_positions_past_skippable_words(mut reached: u64, name: &[Word], is_ski
 }
 
 /// Matches `sought` from `at` on at each `reached` position. Returns the positions after one sought word, and after two.
-fn match_next_words(reached: u64, sought: &[Word], at: usize, name: &[Word]) -> (u64, u64) {
+fn advance_word_match_positions(reached: u64, sought: &[Word], at: usize, name: &[Word]) -> (u64, u64) {
     let mut after_one = 0;
     let mut after_two = 0;
     for (position, word) in name.iter().enumerate() {

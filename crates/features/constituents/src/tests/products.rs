@@ -116,7 +116,8 @@ async fn a_preview_counts_visible_advisories_and_suggests_near_names() {
         "Secret Valve",
     ];
     let previews = || {
-        let found = concerns.preview_products(&concerns.operator_reader(), &products.map(str::to_owned)).unwrap();
+        let found =
+            concerns.preview_product_matches(&concerns.operator_reader(), &products.map(str::to_owned)).unwrap();
         Vec::from_iter(found.iter().map(ToString::to_string))
     };
     let expected = [

@@ -69,7 +69,7 @@ pub(super) async fn list_advisories(
 
         // An advisory without a sharing label (TLP) inherits that of its list. If we missed entries of a strict
         // list, the same files may look public on another, so remember the gap.
-        if may_lack_entries(&result, report.faults - faults_before) {
+        if may_have_missed_advisories(&result, report.faults - faults_before) {
             listing.mark_incomplete(&list);
         }
         listing.add_files_or_record_error(&list, result, report)?;
@@ -92,7 +92,7 @@ fn compute_utc_day_start(day: Date) -> Option<Timestamp> {
 }
 
 /// Returns whether reading a list may have missed advisories that take their label from it.
-fn may_lack_entries(result: &Result<Vec<ListedAdvisory>>, faults: usize) -> bool {
+fn may_have_missed_advisories(result: &Result<Vec<ListedAdvisory>>, faults: usize) -> bool {
     match result {
         Ok(_) => faults > 0,
         // A list that is missing, or that this hub may not access, does not affect the label of any advisory.

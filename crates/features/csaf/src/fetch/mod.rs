@@ -70,7 +70,7 @@ impl CsafFetcher {
         let source = RemoteProvider::fetch_metadata_and_keys(&self.config).await?;
         let mut report = FetchSummary::new(&self.config.name);
         let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
-        let new_files = self.select_unprocessed(listed_files, &mut report)?;
+        let new_files = self.select_unprocessed_advisories(listed_files, &mut report)?;
 
         // Download a few files at a time, and verify each against the provider's keys.
         let source = &source;
@@ -105,7 +105,7 @@ impl CsafFetcher {
     }
 
     /// Returns the files that no earlier run has processed in their present state, and counts the others as skipped.
-    fn select_unprocessed(
+    fn select_unprocessed_advisories(
         &self,
         files: Vec<ListedAdvisory>,
         report: &mut FetchSummary,

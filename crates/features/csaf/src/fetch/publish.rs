@@ -96,7 +96,7 @@ impl CsafFetcher {
         // Require exactly one document, because a second would bypass the ownership check.
         let (advisory, label) = match cresset_tasks::block_in_place(|| parse_metadata_and_tlp(&document)) {
             Ok(head) => head,
-            Err(reason) => return Ok(self.refuse_file(&file, &reason, report)?),
+            Err(reason) => return Ok(self.record_refusal_and_mark_processed(&file, &reason, report)?),
         };
 
         // An advisory without a sharing label (TLP) inherits that of the provider's list in which we found it. If a
@@ -195,10 +195,12 @@ impl CsafFetcher {
     pub(super) async fn publish_batch(&self, batch: AdvisoryBatch, report: &mut FetchSummary) -> Result<()> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
-            let Some(rejection) = self.try_publish_part(&part, batch.label, report).await? else { continue };
+            let Some(rejection) = self.publish_advisories_or_return_rejection(&part, batch.label, report).await? else {
+                continue;
+            };
 
             if let [(_, invalid)] = part.as_slice() {
-                self.refuse_file(&invalid.file, &rejection.message, report)?;
+                self.record_refusal_and_mark_processed(&invalid.file, &rejection.message, report)?;
             } else {
                 let second_half = part.split_off(part.len() / 2);
                 parts.extend([second_half, part]);
@@ -209,7 +211,7 @@ impl CsafFetcher {
     }
 
     /// Publishes advisories in one request, and records the results. Returns the rejection if one of them is invalid.
-    async fn try_publish_part(
+    async fn publish_advisories_or_return_rejection(
         &self,
         part: &[(&ObjectUuid, &PendingAdvisory)],
         label: Option<Tlp>,
@@ -224,13 +226,13 @@ impl CsafFetcher {
         };
 
         for (uuid, advisory) in part {
-            self.record_result(uuid, advisory, &response, report)?;
+            self.record_advisory_publish_result(uuid, advisory, &response, report)?;
         }
         Ok(None)
     }
 
     /// Records whether the hub published or refused one advisory of a request.
-    fn record_result(
+    fn record_advisory_publish_result(
         &self,
         uuid: &ObjectUuid,
         advisory: &PendingAdvisory,
@@ -254,11 +256,17 @@ impl CsafFetcher {
         let parameters =
             PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let options = IntakeOptions { label, ..IntakeOptions::default() };
-        let (native, parameters) = self.publisher.run_intake(documents, options, None, parameters).await?;
+        let (native, parameters) =
+            self.publisher.normalise_document_and_pin_inputs(documents, options, None, parameters).await?;
         self.publisher.release_or_hold(build_unattended_release_request(native, parameters)).await
     }
 
-    fn refuse_file(&self, file: &ListedAdvisory, reason: &str, report: &mut FetchSummary) -> Result<(), StoreError> {
+    fn record_refusal_and_mark_processed(
+        &self,
+        file: &ListedAdvisory,
+        reason: &str,
+        report: &mut FetchSummary,
+    ) -> Result<(), StoreError> {
         report.record_refusal(&file.url, reason);
         self.mark_processed(file)
     }

@@ -30,7 +30,7 @@ impl FetchSummary {
     /// Records an advisory that could not be imported.
     pub(super) fn record_failure(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
-        if self.record_fault(&format!("{url}: {reason}")) {
+        if self.record_fault_and_decide_logging(&format!("{url}: {reason}")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
@@ -39,14 +39,14 @@ impl FetchSummary {
     /// advisory.
     pub(super) fn record_refusal(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
-        if self.record_fault(&format!("{url}: the hub does not accept it")) {
+        if self.record_fault_and_decide_logging(&format!("{url}: the hub does not accept it")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
 
     /// Records a skipped list or list entry.
     pub(super) fn record_skipped_list(&mut self, reason: &str) {
-        if self.record_fault(reason) {
+        if self.record_fault_and_decide_logging(reason) {
             tracing::warn!(provider = self.provider, reason, "a list of advisories was not read in full");
         }
     }
@@ -61,7 +61,7 @@ impl FetchSummary {
     }
 
     /// Records an error, and returns whether it should be logged.
-    fn record_fault(&mut self, fault: &str) -> bool {
+    fn record_fault_and_decide_logging(&mut self, fault: &str) -> bool {
         self.faults += 1;
         if self.listed_faults.len() < NAMED_MAX {
             self.listed_faults

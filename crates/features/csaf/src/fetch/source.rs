@@ -184,7 +184,7 @@ impl<'a> RemoteProvider<'a> {
             }
 
             // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
-            let next = resolve_link(&target, require_redirect(url, &response)?)?;
+            let next = resolve_link(&target, extract_redirect_location_or_fail(url, &response)?)?;
             is_from_home = target.origin() == configured_origin || (is_from_home && next.origin() == target.origin());
             target = next;
         }
@@ -241,7 +241,7 @@ impl<'a> RemoteProvider<'a> {
 }
 
 /// Returns the location to which `response` redirects. Any other response fails the download of `url`.
-fn require_redirect<'a>(url: &Url, response: &'a OutboundResponse) -> Result<&'a str> {
+fn extract_redirect_location_or_fail<'a>(url: &Url, response: &'a OutboundResponse) -> Result<&'a str> {
     match response.redirect_target() {
         Some(location) if !location.is_empty() => Ok(location),
         _ => {

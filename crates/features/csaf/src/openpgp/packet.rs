@@ -78,7 +78,7 @@ pub(super) fn encode_packet(kind: u8, body: &[u8]) -> Vec<u8> {
     }
 }
 
-pub(super) fn encode_integer(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn encode_multiprecision_integer(bytes: &[u8]) -> Vec<u8> {
     let bytes: Vec<u8> = bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
     let bits = bytes.first().map_or(0, |first| bytes.len() * 8 - first.leading_zeros() as usize);
     [&(bits as u16).to_be_bytes()[..], &bytes].concat()

@@ -24,7 +24,7 @@ impl SigningKey {
     /// Derives the key from a seed. The creation time `created` is part of its fingerprint.
     pub(crate) fn from_seed(seed: &[u8; 32], created: u32) -> Result<Self, PgpError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| PgpError::Malformed)?;
-        let point = packet::encode_integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
+        let point = packet::encode_multiprecision_integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
         let public =
             [&[4][..], &created.to_be_bytes(), &[EDDSA, ED25519_OID.len() as u8], ED25519_OID, &point].concat();
         Ok(Self { pair, created, public })
@@ -68,7 +68,13 @@ impl SigningKey {
         let unhashed = [&[0, 10, 9, ISSUER][..], key_id].concat();
 
         let (hash_prefix, _) = hash.as_ref().split_at(2);
-        let body = [&hashed[..], &unhashed, hash_prefix, &packet::encode_integer(r), &packet::encode_integer(s)];
+        let body = [
+            &hashed[..],
+            &unhashed,
+            hash_prefix,
+            &packet::encode_multiprecision_integer(r),
+            &packet::encode_multiprecision_integer(s),
+        ];
         packet::encode_packet(SIGNATURE, &body.concat())
     }
 }

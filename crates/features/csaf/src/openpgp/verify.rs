@@ -249,15 +249,15 @@ impl<'a> Signature<'a> {
                     _ => digest(&SHA512, message),
                 };
                 let public_key = UnparsedPublicKey::new(&signature::ED25519, point.get(1..).ok_or(Malformed)?);
-                public_key.verify(hash.as_ref(), &self.to_fixed_width(32)?)
+                public_key.verify(hash.as_ref(), &self.concat_padded_signature_integers(32)?)
             }
             (ECDSA, P256_OID, SHA_256) => {
                 let public_key = UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point);
-                public_key.verify(message, &self.to_fixed_width(32)?)
+                public_key.verify(message, &self.concat_padded_signature_integers(32)?)
             }
             (ECDSA, P384_OID, SHA_384) => {
                 let public_key = UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point);
-                public_key.verify(message, &self.to_fixed_width(48)?)
+                public_key.verify(message, &self.concat_padded_signature_integers(48)?)
             }
             _ => return Err(Unsupported),
         };
@@ -266,7 +266,7 @@ impl<'a> Signature<'a> {
     }
 
     /// Concatenates the signature's two integers, each padded to `width` bytes.
-    fn to_fixed_width(&self, width: usize) -> Result<Vec<u8>, PgpError> {
+    fn concat_padded_signature_integers(&self, width: usize) -> Result<Vec<u8>, PgpError> {
         let mut values = PacketReader(self.values);
         let r = pad_with_leading_zeros(values.read_multiprecision_integer()?, width)?;
         let s = pad_with_leading_zeros(values.read_multiprecision_integer()?, width)?;

@@ -77,7 +77,7 @@ impl AdvisoryCatalogue<'_> {
         let mut entries = Vec::new();
         for listed in self.reader.list(&Query { terms, ..Query::default() }) {
             let handle = listed?.handle;
-            let Some(signed) = self.get_or_sign(&handle)? else { continue };
+            let Some(signed) = self.get_or_sign_advisory(&handle)? else { continue };
             let namesakes = self.find_by_file_name(&file_name(&signed.advisory.id))?;
             entries.extend(namesakes.into_iter().find(|entry| entry.handle.object == handle.object));
         }
@@ -126,7 +126,7 @@ impl AdvisoryCatalogue<'_> {
         let mut entries = Vec::new();
         let mut taken = HashSet::new();
         for handle in handles {
-            let Some(signed) = self.get_or_sign(&handle)? else { continue };
+            let Some(signed) = self.get_or_sign_advisory(&handle)? else { continue };
             let stem = format!("{}/{}", signed.advisory.year, file_name(&signed.advisory.id));
             let is_free = taken.insert((signed.tlp, stem.clone()));
             let suffix = if is_free { String::new() } else { format!("_{}", handle.object.uuid.hyphenated()) };
@@ -135,7 +135,7 @@ impl AdvisoryCatalogue<'_> {
         Ok(entries)
     }
 
-    fn get_or_sign(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
+    fn get_or_sign_advisory(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
         let signed = self.reader.derive_cached(handle, |view| self.hash_and_sign_advisory(&view))?;
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }

@@ -17,7 +17,7 @@ fn to_timestamp(seconds: u64) -> Timestamp {
     i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
 }
 
-pub(super) fn feed_name(directory: &str) -> String {
+pub(super) fn feed_file_name(directory: &str) -> String {
     format!("csaf-feed-tlp-{directory}.json")
 }
 
@@ -57,7 +57,7 @@ fn build_distributions(base: &str, ceiling: Tlp) -> Vec<Value> {
     // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
     let mut feeds = Vec::new();
     for (name, tlp, label) in directories.clone() {
-        let url = format!("{base}/{name}/{}", feed_name(name));
+        let url = format!("{base}/{name}/{}", feed_file_name(name));
         feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
     }
 

@@ -233,7 +233,7 @@ fn render_file(
     } else if file == "changes.csv" {
         let entries = list_advisories_with_tlp(catalogue, tlp)?;
         build_response("text/csv", listings::render_changes_csv(&entries).into())
-    } else if file == listings::feed_name(directory) {
+    } else if file == listings::feed_file_name(directory) {
         let entries = list_advisories_with_tlp(catalogue, tlp)?;
         Json(listings::build_feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
     } else {

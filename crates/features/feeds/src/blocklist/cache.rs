@@ -115,7 +115,7 @@ impl BlockListCache {
         list
     }
 
-    pub(super) fn drop_lists(&self, client: &Client, view_digest: u64) {
+    pub(super) fn invalidate_lists_of_view(&self, client: &Client, view_digest: u64) {
         let outdated = self.lists.iter().filter(|(key, _)| key.view_digest == view_digest && key.client == *client);
         outdated.for_each(|(key, _)| self.lists.invalidate(&*key));
     }

@@ -24,13 +24,13 @@ pub(super) struct BlockListFilter {
 
 impl BlockListFilter {
     /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
-    pub(super) fn is_relevant(&self, form: BlockListForm) -> bool {
+    pub(super) fn matches_kind_and_syntax(&self, form: BlockListForm) -> bool {
         (self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == form.kind()))
             && (self.syntax == BlockListSyntax::Suricata || form.variant(self.syntax).is_some())
     }
 
     /// Whether a relevant row may become an entry.
-    pub(super) fn can_list(&self, form: BlockListForm, tlp: Tlp) -> bool {
+    pub(super) fn allows_tlp_and_syntax(&self, form: BlockListForm, tlp: Tlp) -> bool {
         tlp <= self.tlp && form.variant(self.syntax).is_some()
     }
 
@@ -47,7 +47,7 @@ impl BlockListFilter {
         if self.strips_scheme(row) { strip_scheme_and_credentials(table.text(row)) } else { table.text(row) }
     }
 
-    pub(super) fn value_key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {
+    pub(super) fn sort_and_merge_key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {
         (self.entry_text(table, row), row.form.kind())
     }
 

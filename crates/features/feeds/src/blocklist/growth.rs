@@ -39,13 +39,13 @@ pub(super) fn apply_growth_limit(
             object.listing_status = ListingStatus::Rejected;
         } else if object.stored <= decisions.accepted_until {
             accepted.push(object);
-        } else if object.listable_count() > 0 {
+        } else if object.count_non_benign_rows() > 0 {
             undecided.push(object);
         }
     }
 
     // Skip the costly comparison if the source is within its limit even when every value counts as new.
-    let undecided_values: usize = undecided.iter().map(|object| object.listable_count()).sum();
+    let undecided_values: usize = undecided.iter().map(|object| object.count_non_benign_rows()).sum();
     if undecided_values <= decisions.limit.unwrap_or(GROWTH_LIMIT_MIN) {
         return Ok(());
     }
@@ -70,7 +70,7 @@ fn mark_waiting_objects(
     let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
     let daily_limit = compute_daily_limit(unrejected, decisions);
 
-    let statuses = admit_within_limit(accepted, &undecided, daily_limit);
+    let statuses = assign_statuses_within_growth_limit(accepted, &undecided, daily_limit);
     for (object, status) in undecided.into_iter().zip(statuses) {
         object.listing_status = status;
     }
@@ -88,8 +88,9 @@ pub(super) fn compute_daily_limit<'a>(
     let mut values = HashSet::<&str>::new();
     for part in parts {
         let is_accepted = part.stored <= source.accepted_until && part.listing_status != ListingStatus::Rejected;
-        let rows =
-            part.listable_rows().filter(|(row, is_in_base)| row.tlp <= Tlp::Green && (is_accepted || *is_in_base));
+        let rows = part
+            .iter_non_benign_rows()
+            .filter(|(row, is_in_base)| row.tlp <= Tlp::Green && (is_accepted || *is_in_base));
         values.extend(rows.map(|(row, _)| part.table.text(row)));
     }
     GROWTH_LIMIT_MIN.max(values.len() / GROWTH_LIMIT_DIVISOR)
@@ -97,7 +98,7 @@ pub(super) fn compute_daily_limit<'a>(
 
 /// Admits objects, oldest first, whose new values fit within the window's limit. A waiting object uses none of the limit, so a
 /// small urgent event can overtake a large import.
-fn admit_within_limit(
+fn assign_statuses_within_growth_limit(
     accepted: &[&BlockListObject],
     undecided: &[&mut BlockListObject],
     limit: usize,
@@ -128,7 +129,7 @@ impl GrowthWindow<'_> {
     /// Lists `object` if its new values fit within the limit, and otherwise makes it wait.
     fn try_admit(&mut self, object: &BlockListObject) -> ListingStatus {
         let (arrived, _) = object.queue_position();
-        self.advance_to(arrived);
+        self.expire_admissions_outside_window(arrived);
 
         let mut added: Vec<&str> = object.added_values().filter(|text| self.new_values.contains(text)).collect();
         added.dedup();
@@ -149,7 +150,7 @@ impl GrowthWindow<'_> {
     }
 
     /// Forgets the growth that has left the window by `now`.
-    fn advance_to(&mut self, now: u64) {
+    fn expire_admissions_outside_window(&mut self, now: u64) {
         while let Some(&(time, count)) = self.admitted.front()
             && time + GROWTH_WINDOW_S <= now
         {

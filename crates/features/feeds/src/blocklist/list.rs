@@ -52,7 +52,7 @@ impl TableRowRef {
     fn to_value_key<'a>(self, parts: &[&'a BlockListObject], filter: &BlockListFilter) -> Option<ValueKey<'a>> {
         let part = *parts.get(self.table as usize)?;
         let row = part.table.rows.get(self.row as usize)?;
-        Some(filter.value_key(&part.table, row))
+        Some(filter.sort_and_merge_key(&part.table, row))
     }
 }
 
@@ -86,7 +86,7 @@ impl MergedBlockList {
 
         // Bring all reports of a value together. Each table is already sorted, and the stable sort merges such runs
         // efficiently.
-        let mut sorted = collect_relevant_rows(&parts, filter);
+        let mut sorted = collect_rows_matching_filter(&parts, filter);
         sorted.sort_by(|a, b| a.compare_values(b, &parts, filter));
 
         // Decide on each value from all of its reports.
@@ -123,7 +123,8 @@ impl MergedBlockList {
         let end = if self.filter.is_ranked { self.ranks.partition_point(|other| *other <= rank) } else { self.len() };
         let tied = self.entries.get(start..end).unwrap_or_default();
 
-        let key_at = |position: &TableRowRef| self.row(*position).map(|(table, row)| self.filter.value_key(table, row));
+        let key_at =
+            |position: &TableRowRef| self.row(*position).map(|(table, row)| self.filter.sort_and_merge_key(table, row));
         let before = tied.partition_point(|other| key_at(other) < Some(key));
         start + before..start + tied.partition_point(|other| key_at(other) <= Some(key))
     }
@@ -258,10 +259,10 @@ impl BlockListHasher {
     }
 }
 
-fn collect_relevant_rows(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<PrefixedRow> {
+fn collect_rows_matching_filter(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<PrefixedRow> {
     let mut all = Vec::with_capacity(parts.iter().map(|part| part.table.rows.len()).sum());
     for (part, table) in parts.iter().zip(0_u32..) {
-        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.is_relevant(row.form));
+        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.matches_kind_and_syntax(row.form));
         for (content, row) in rows {
             let text = filter.entry_text(&part.table, content);
             all.push(PrefixedRow { prefix: to_sort_prefix(text), position: TableRowRef { table, row } });

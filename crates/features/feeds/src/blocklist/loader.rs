@@ -93,7 +93,7 @@ impl ViewRefreshInputs<'_> {
             // Combine the feedback on this object with the false positives that are remembered for the value
             // itself.
             let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
-            self.false_positives.add_to_sightings(&mut sightings, self.reader, table.text(row));
+            self.false_positives.merge_value_reports_into_sightings(&mut sightings, self.reader, table.text(row));
 
             // To save memory, keep only the reports that sightings have changed.
             let report = row.report.with_sightings(sightings.common);
@@ -103,7 +103,7 @@ impl ViewRefreshInputs<'_> {
 
             // An organisation that disputes the value gets a report of its own.
             for organisation in sightings.disputing_organisations() {
-                let own_report = row.report.with_sightings(sightings.for_organisation(organisation));
+                let own_report = row.report.with_sightings(sightings.latest_times_for_organisation(organisation));
                 effects.disputed.entry(*organisation).or_default().insert(row_index, own_report);
             }
         }
@@ -146,14 +146,14 @@ impl ViewRefreshInputs<'_> {
         // Search the object's history for when its first unaccepted version arrived, and for the last accepted one.
         let versions = self.list_live_and_superseded_versions(&uuid)?;
         let arrival = self.find_first_unaccepted_arrival(part, &versions, source)?;
-        let accepted = find_last_accepted(versions, &uuid, source);
+        let accepted = find_last_accepted_version(versions, &uuid, source);
         let version = accepted.as_ref().map(|handle| handle.object);
 
         // Find which current values the accepted version had too (`has_row`).
         let (has_row, replaceable) = match (part.base.take(), accepted) {
             // The baseline is the same as last time, so the earlier comparison still holds.
             (Some(previous), _) if previous.version == version => (previous.has_row, previous.replaceable),
-            (_, Some(handle)) => self.compare_with_accepted(&part.table, &handle)?,
+            (_, Some(handle)) => self.find_kept_and_replaceable_values(&part.table, &handle)?,
 
             // No version was ever accepted, so every value is new.
             (_, None) => (Box::default(), 0),
@@ -179,7 +179,7 @@ impl ViewRefreshInputs<'_> {
     }
 
     /// Computes [`LastAcceptedVersion::has_row`] and [`LastAcceptedVersion::replaceable`].
-    fn compare_with_accepted(
+    fn find_kept_and_replaceable_values(
         &self,
         current: &BlockValueTable,
         accepted: &ObjectHandle,
@@ -190,7 +190,7 @@ impl ViewRefreshInputs<'_> {
 
         let accepted_values: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
         let has_row = current.rows.iter().map(|row| accepted_values.contains(current.text(row))).collect();
-        Ok((has_row, self.count_replaceable_values(&extracted, current)))
+        Ok((has_row, self.count_values_dropped_since_acceptance(&extracted, current)))
     }
 
     /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.
@@ -206,7 +206,11 @@ impl ViewRefreshInputs<'_> {
 
     /// How many distinct values of a feed's accepted edition the current one has dropped. Benign ones never counted, so they make no
     /// room either.
-    fn count_replaceable_values(&self, accepted: &Extracted<ExtractedValue>, current: &BlockValueTable) -> usize {
+    fn count_values_dropped_since_acceptance(
+        &self,
+        accepted: &Extracted<ExtractedValue>,
+        current: &BlockValueTable,
+    ) -> usize {
         if !accepted.grant.is_feed_edition() {
             return 0;
         }
@@ -217,7 +221,7 @@ impl ViewRefreshInputs<'_> {
 }
 
 /// Returns the last of an object's `versions` that the decisions on its source accept.
-fn find_last_accepted(
+fn find_last_accepted_version(
     versions: Vec<ObjectHandle>,
     uuid: &ObjectUuid,
     source: &SourceDecisions,

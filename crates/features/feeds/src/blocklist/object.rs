@@ -47,7 +47,7 @@ pub(super) struct BlockListObject {
 }
 
 impl BlockListObject {
-    pub(super) fn row_report(&self, at: usize, row: &BlockValueRow) -> IndicatorReport {
+    pub(super) fn row_report_including_sightings(&self, at: usize, row: &BlockValueRow) -> IndicatorReport {
         let found = self.sighted.binary_search_by_key(&at, |(at, _)| *at).ok();
         found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
     }
@@ -62,19 +62,19 @@ impl BlockListObject {
     }
 
     /// The number of rows that are not benign.
-    pub(super) fn listable_count(&self) -> usize {
+    pub(super) fn count_non_benign_rows(&self) -> usize {
         self.table.rows.len() - self.benign.count()
     }
 
     /// The rows that are not benign, each with whether the last accepted version has its value too.
-    pub(super) fn listable_rows(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
+    pub(super) fn iter_non_benign_rows(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
         let rows = self.table.rows.iter().enumerate().filter(|(at, _)| !self.benign.contains(*at));
         rows.map(|(at, row)| (row, self.is_in_accepted_version(at)))
     }
 
     /// The values that the last accepted version lacks, sorted.
     pub(super) fn added_values(&self) -> impl Iterator<Item = &str> {
-        self.listable_rows().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
+        self.iter_non_benign_rows().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
     }
 
     pub(super) fn hash_content(&self, state: &mut impl Hasher) {

@@ -69,7 +69,7 @@ impl BlockLists {
         let probe = PapExclusionCheck { guard: &guard, filter: None };
 
         let mut is_withheld = false;
-        for listed in reader.ignoring_pap().list_newest(PAP_SAMPLE)? {
+        for listed in reader.ignoring_pap().list_newest_visible_objects(PAP_SAMPLE)? {
             if probe.has_matching_values(&reader, &listed.handle)? {
                 return Ok(false);
             }
@@ -86,7 +86,9 @@ impl BlockLists {
         let hub = membership.roster.find(source).map_err(ServiceError::usage_error)?;
 
         // Look at what is waiting before the decision changes it.
-        let summary = self.with_refreshed_own_view(Arc::downgrade(&request), |view| summarise_hub(view, &hub.id))?;
+        let summary = self.with_refreshed_own_view(Arc::downgrade(&request), |view| {
+            summarise_source_with_waiting_versions(view, &hub.id)
+        })?;
         let (before, waiting) = summary.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
             let error = ServiceError::usage_error(format!("no values of {} are waiting", hub.domain));
@@ -239,7 +241,7 @@ impl BlockLists {
 }
 
 /// Returns the status of one source, and the UUID and storage time of its waiting objects.
-fn summarise_hub(view: &BlockListView, hub: &HubId) -> (SourceStatus, Vec<(ObjectUuid, u64)>) {
+fn summarise_source_with_waiting_versions(view: &BlockListView, hub: &HubId) -> (SourceStatus, Vec<(ObjectUuid, u64)>) {
     let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == *hub).collect();
     (summarise_source(&parts), list_waiting_versions(&parts))
 }
@@ -310,7 +312,7 @@ fn apply_growth_action(
 
 fn group_by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
     let mut all = BTreeMap::<HubId, Vec<&BlockListObject>>::new();
-    for part in view.parts.values().filter(|part| part.listable_count() > 0) {
+    for part in view.parts.values().filter(|part| part.count_non_benign_rows() > 0) {
         all.entry(part.origin).or_default().push(part);
     }
     all
@@ -321,7 +323,7 @@ fn summarise_source(parts: &[&BlockListObject]) -> SourceStatus {
     let mut status = SourceStatus::default();
     for part in parts {
         let withheld = if part.listing_status == ListingStatus::Listed { 0 } else { part.added_values().count() };
-        status.values += part.listable_count() - withheld;
+        status.values += part.count_non_benign_rows() - withheld;
         match part.listing_status {
             ListingStatus::Listed => {}
             ListingStatus::Rejected => status.rejected += withheld,

@@ -28,7 +28,7 @@ impl PapExclusionCheck<'_> {
     /// Helps to explain an empty block list: looks for one object, stored at or after `since`, whose usage
     /// restriction (PAP label) forbids blocking its values. Clients poll often, so the result is passed back in as
     /// `earlier`: while it holds, only changed objects are searched.
-    pub(super) fn search_withheld(
+    pub(super) fn find_object_withheld_by_pap(
         &self,
         reader: &Reader<'_>,
         since: u64,
@@ -55,7 +55,7 @@ impl PapExclusionCheck<'_> {
 
             // There is no usable earlier result. Search only the newest objects, as the answer is just a hint.
             _ => {
-                let newest = reader.ignoring_pap().list_newest(SEARCHED_MAX)?;
+                let newest = reader.ignoring_pap().list_newest_visible_objects(SEARCHED_MAX)?;
                 self.find_first_withheld(reader, since, newest.into_iter().map(|object| Ok(object.handle)))?
             }
         };
@@ -91,8 +91,9 @@ impl PapExclusionCheck<'_> {
     pub(super) fn has_matching_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let matches = |value: &ExtractedValue| {
             let form = value.form();
-            self.filter.is_none_or(|filter| filter.is_relevant(form) && filter.can_list(form, value.tlp))
-                && !form.is_benign(&value.text, self.guard)
+            self.filter.is_none_or(|filter| {
+                filter.matches_kind_and_syntax(form) && filter.allows_tlp_and_syntax(form, value.tlp)
+            }) && !form.is_benign(&value.text, self.guard)
         };
         Ok(reader.read_extract::<BlockListExtract>(handle)?.is_some_and(|extracted| extracted.rows.iter().any(matches)))
     }

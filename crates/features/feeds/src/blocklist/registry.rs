@@ -78,7 +78,7 @@ impl ValueTableRegistry {
         let table = Arc::new(BlockValueTable::new(handle, extracted, reader.load_report_time(handle)?));
 
         let mut tables = self.tables.lock();
-        prune_if_full(&mut tables);
+        drop_unused_tables_if_full(&mut tables);
 
         // An object has one table for each selection of its content that policy grants to some reader.
         let variants = tables.entry(handle.object).or_default();
@@ -93,7 +93,7 @@ impl ValueTableRegistry {
 }
 
 /// Drops the entries whose tables are no longer in use, if the map would otherwise have to grow.
-fn prune_if_full(tables: &mut HashMap<ObjectRef, Vec<Weak<BlockValueTable>>>) {
+fn drop_unused_tables_if_full(tables: &mut HashMap<ObjectRef, Vec<Weak<BlockValueTable>>>) {
     if tables.len() == tables.capacity() {
         tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
         let live = tables.len();

@@ -201,10 +201,10 @@ fn find_candidate<'a>(view: &'a BlockListView, object: &ObjectUuid, row_index: u
 
 /// Returns the key of a candidate's value, or `None` if the filter ignores such values.
 fn value_key_if_relevant<'a>(candidate: &Candidate<'a, usize>, filter: &BlockListFilter) -> Option<ValueKey<'a>> {
-    if !filter.is_relevant(candidate.row.form) {
+    if !filter.matches_kind_and_syntax(candidate.row.form) {
         return None;
     }
-    Some(filter.value_key(&candidate.part.table, candidate.row))
+    Some(filter.sort_and_merge_key(&candidate.part.table, candidate.row))
 }
 
 fn render_entries(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<String> {

@@ -50,7 +50,11 @@ impl BlockLists {
     }
 
     /// Waits until the earlier requests with the same rights are served.
-    pub(super) async fn wait_in_queue(&self, principal: Principal, output: OutputTarget) -> OwnedMutexGuard<()> {
+    pub(super) async fn acquire_view_request_lock(
+        &self,
+        principal: Principal,
+        output: OutputTarget,
+    ) -> OwnedMutexGuard<()> {
         let rights = ViewCacheKey::from_reader(
             &self.context.access.reader(principal, output, Weak::new()).with_normalised_principal(),
         );
@@ -96,7 +100,7 @@ impl BlockLists {
         // A full view drops old objects. Refuse a request that reaches back to them, as its list would be
         // incomplete.
         let now = self.now();
-        check_view_covers(view, filter.earliest_time(now))?;
+        check_view_is_complete_since(view, filter.earliest_time(now))?;
 
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
         let mut grouper = shared_reader.source_grouper();
@@ -122,7 +126,7 @@ impl BlockLists {
         let previous_digest = view.digest;
         view.refresh(inputs)?;
         if view.digest != previous_digest {
-            self.cache.drop_lists(&inputs.reader.principal().client, previous_digest);
+            self.cache.invalidate_lists_of_view(&inputs.reader.principal().client, previous_digest);
         }
         Ok(())
     }
@@ -137,8 +141,11 @@ impl BlockLists {
         let key = (ViewCacheKey::from_reader(&reader), filter.clone());
         let guard = self.context.publisher.benign().get_or_rebuild_guard();
         let check = PapExclusionCheck { guard: &guard, filter: Some(filter) };
-        let finding =
-            check.search_withheld(&reader, filter.earliest_time(self.now()), self.cache.pap_findings.get(&key))?;
+        let finding = check.find_object_withheld_by_pap(
+            &reader,
+            filter.earliest_time(self.now()),
+            self.cache.pap_findings.get(&key),
+        )?;
         let is_withheld = finding.withheld.is_some();
         if !reader.is_cancelled() {
             self.cache.pap_findings.insert(key, finding);
@@ -181,7 +188,7 @@ impl BlockLists {
 }
 
 /// Refuses a list that reaches back to objects which a full view has dropped, and would silently lack them.
-fn check_view_covers(view: &BlockListView, since: u64) -> Result<(), HttpError> {
+fn check_view_is_complete_since(view: &BlockListView, since: u64) -> Result<(), HttpError> {
     if since >= view.complete_since {
         return Ok(());
     }

@@ -72,7 +72,7 @@ impl BlockValueTable {
         let mut texts = String::new();
         for (_, value) in values {
             let report = value.times.to_report(version_time, reported);
-            rows.extend(pack_value(value, report, &mut texts));
+            rows.extend(append_text_and_build_row(value, report, &mut texts));
         }
 
         Self {
@@ -114,7 +114,11 @@ impl BlockValueTable {
 }
 
 /// Appends a value to `texts`, and returns its row. Skips values over 64 KiB, which never occur in network traffic.
-fn pack_value(value: &ExtractedValue, report: IndicatorReport, texts: &mut String) -> Option<BlockValueRow> {
+fn append_text_and_build_row(
+    value: &ExtractedValue,
+    report: IndicatorReport,
+    texts: &mut String,
+) -> Option<BlockValueRow> {
     let row = BlockValueRow {
         start: u32::try_from(texts.len()).ok()?,
         text_len: u16::try_from(value.text.len()).ok()?,

@@ -33,7 +33,7 @@ const GREEN: &[&str] = &["tlp:green", "PAP:GREEN"];
 
 async fn start() -> (TestGateway, String) {
     let mut hub = TestGateway::start().await;
-    hub.mount(Arc::new(FeedsGateway::with_pass_step(&hub.context, PASS_STEP)));
+    hub.mount(Arc::new(FeedsGateway::new_with_scan_batch_size(&hub.context, PASS_STEP)));
     let key = hub.account(AccountKind::Organisation, &[]);
     (hub, key)
 }
@@ -185,7 +185,7 @@ async fn a_minimum_score_counts_sources_and_not_the_hubs_that_copy_them() {
     hub.publish(MISP_MEDIA_TYPE, list(1, 13)).await;
     let peer = hub.peer("LU").await;
     let _origin = std::mem::replace(&mut hub.context, peer);
-    hub.mount(Arc::new(FeedsGateway::with_pass_step(&hub.context, PASS_STEP)));
+    hub.mount(Arc::new(FeedsGateway::new_with_scan_batch_size(&hub.context, PASS_STEP)));
     for (number, count, expected) in [(2, 12, ""), (3, 1, "h0.example\n")] {
         hub.publish_with(list(number, count), PublishQuery { hold_s: Some(0), ..PublishQuery::default() })
             .await
@@ -245,7 +245,7 @@ async fn a_cached_list_follows_embargoes_and_the_policy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_list_says_why_and_reveals_nothing_hidden() {
     let mut hub = TestGateway::start().await;
-    let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, PASS_STEP));
+    let feeds = Arc::new(FeedsGateway::new_with_scan_batch_size(&hub.context, PASS_STEP));
     hub.mount(feeds.clone());
     let key = hub.account_of("Grid", AccountKind::Constituent, &[]);
     let commented = async || hub.get(&key, &format!("{TEXT}?comments=true")).await.text();
@@ -315,7 +315,10 @@ async fn a_false_positive_outlives_its_attribute_for_those_who_could_see_that() 
     assert_eq!(both().await, ["", "wrong.example\n"]);
 
     assert!(
-        hub.context.sightings.remove_first_permitted(&reporter, &sighting.uuid, |uuid| *uuid == sighting.uuid).unwrap()
+        hub.context
+            .sightings
+            .remove_first_removable_sighting(&reporter, &sighting.uuid, |uuid| *uuid == sighting.uuid)
+            .unwrap()
     );
     assert_eq!(both().await, ["wrong.example\n"; 2]);
 }

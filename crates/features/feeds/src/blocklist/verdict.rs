@@ -77,7 +77,7 @@ impl<'a, S> Candidate<'a, S> {
             source,
             part,
             row,
-            report: part.row_report(at, row),
+            report: part.row_report_including_sightings(at, row),
             listing_status: part.row_status(at),
             is_benign: part.benign.contains(at),
         })
@@ -172,7 +172,7 @@ fn prune_candidates_and_find_exclusion<S>(
     guard: &Guard,
 ) -> Option<Outcome> {
     // Keep the reports whose form and sharing label suit the requested list.
-    candidates.retain(|candidate| filter.can_list(candidate.row.form, candidate.row.tlp));
+    candidates.retain(|candidate| filter.allows_tlp_and_syntax(candidate.row.form, candidate.row.tlp));
     if candidates.is_empty() {
         return Some(Outcome::Unwanted);
     }

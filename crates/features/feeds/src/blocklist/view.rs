@@ -63,7 +63,7 @@ impl BlockListView {
 
         // The fields now hold all remaining work. If this request is cancelled, the next one continues it.
         while let Some(first) = self.unread_from {
-            self.unread_from = self.load_next_range(inputs, first)?;
+            self.unread_from = self.reload_next_object_batch(inputs, first)?;
         }
 
         let stale = self.stale.clone();
@@ -92,7 +92,7 @@ impl BlockListView {
 
         match changed {
             Some(mut changed) => self.stale.append(&mut changed),
-            None => self.start_full_pass(),
+            None => self.start_reloading_all_objects(),
         }
 
         self.checkpoint = Some(checkpoint);
@@ -108,14 +108,16 @@ impl BlockListView {
     /// Adopts the current false positives, and marks the objects that their changes affect as stale.
     fn update_false_positives(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
         if let Some(before) = &self.false_positives {
-            self.stale.append(&mut inputs.context.sightings.find_affected_objects(before, &inputs.false_positives)?);
+            self.stale.append(
+                &mut inputs.context.sightings.find_objects_with_changed_reports(before, &inputs.false_positives)?,
+            );
         }
         self.false_positives = Some(inputs.false_positives.clone());
         Ok(())
     }
 
     /// Starts a pass over all objects, from the lowest UUID.
-    fn start_full_pass(&mut self) {
+    fn start_reloading_all_objects(&mut self) {
         self.stale.clear();
         self.complete_since = 0;
         self.unread_from = Some(ObjectUuid([0; 16]));
@@ -123,7 +125,7 @@ impl BlockListView {
     }
 
     /// Takes one step of a pass over all objects. Returns where the next begins.
-    fn load_next_range(
+    fn reload_next_object_batch(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         first: ObjectUuid,
@@ -201,7 +203,7 @@ impl BlockListView {
         self.parts.insert(*uuid, new);
 
         if self.weight > VALUES_MAX {
-            self.evict_oldest_to_weight(VALUES_MAX / 10 * 9);
+            self.evict_oldest_until_within_size(VALUES_MAX / 10 * 9);
         }
         Ok(true)
     }
@@ -214,7 +216,7 @@ impl BlockListView {
     }
 
     /// Drops the oldest objects until the view's size (values plus per-object overhead) is at most `weight`.
-    fn evict_oldest_to_weight(&mut self, weight: usize) {
+    fn evict_oldest_until_within_size(&mut self, weight: usize) {
         let by_age: BTreeSet<(u64, ObjectUuid)> = self.parts.iter().map(|(uuid, part)| (part.stored, *uuid)).collect();
         for (stored, uuid) in by_age {
             if self.weight <= weight {

@@ -63,8 +63,8 @@ impl Connector for ListConnector {
         self.handle.set_item_problem(None);
 
         // Make the next downloads conditional, until well before the edition's retention period (`retain_s`) ends.
-        self.remember_validators(&download.headers);
-        self.conditions_expire = now + compute_validator_lifetime(retain_s);
+        self.store_conditional_request_headers(&download.headers);
+        self.conditions_expire = now + compute_conditional_download_period(retain_s);
         Ok(StepProgress::Idle)
     }
 }
@@ -108,7 +108,7 @@ impl ListConnector {
     }
 
     /// Turns the `ETag` and `Last-Modified` of a response into conditions for the next request.
-    fn remember_validators(&mut self, headers: &HeaderMap) {
+    fn store_conditional_request_headers(&mut self, headers: &HeaderMap) {
         for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
             if let Some(value) = headers.get(validator) {
                 self.conditions.insert(condition, value.clone());
@@ -126,6 +126,6 @@ fn find_release_problem(response: &PublishResponse) -> Option<Problem> {
 
 /// Returns for how many seconds downloads may be conditional: they stop well before the edition needs renewal or
 /// expires.
-fn compute_validator_lifetime(retain_s: Option<u64>) -> u64 {
+fn compute_conditional_download_period(retain_s: Option<u64>) -> u64 {
     (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4)
 }

@@ -54,7 +54,7 @@ fn uuid_of(object: &PublishedObject) -> ObjectUuid {
 impl Bench {
     async fn start() -> Self {
         let mut hub = TestGateway::start().await;
-        let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, 2));
+        let feeds = Arc::new(FeedsGateway::new_with_scan_batch_size(&hub.context, 2));
         hub.mount(feeds.clone());
         let key = hub.account(AccountKind::Organisation, &[]);
         Self { hub, lists: feeds.block_lists.clone(), key }
@@ -144,9 +144,9 @@ async fn an_edition_is_on_hold_once_and_a_later_one_overtakes_it() {
     for _ in 0..2 {
         bench.send(list(0..10), PublishQuery { hold_s: Some(600), ..query() }).await.unwrap();
     }
-    assert_eq!(bench.hub.context.publisher.list_held().unwrap().len(), 1);
+    assert_eq!(bench.hub.context.publisher.list_held_publishes().unwrap().len(), 1);
     bench.publish(1..11).await;
-    assert!(bench.hub.context.publisher.list_held().unwrap().is_empty());
+    assert!(bench.hub.context.publisher.list_held_publishes().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +172,7 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
     let origin = &bench.hub.hub.services;
     let peer = bench.hub.hub.start_peer("LU", origin.catalog.formats.clone()).await;
     let context = GatewayContext::new(&peer, bench.hub.context.accounts.clone(), DefaultPap::default());
-    let feeds = Arc::new(FeedsGateway::with_pass_step(&context, 2));
+    let feeds = Arc::new(FeedsGateway::new_with_scan_batch_size(&context, 2));
     let lists = feeds.block_lists.clone();
     let features: [Arc<dyn HubFeature>; 1] = [feeds];
     let router = cresset_gateway::build_api_router(&context, None, &features);

@@ -181,6 +181,6 @@ async fn publish_uploaded_list(
 fn record_publication(context: &GatewayContext, caller: &Caller, uuid: &str) -> Result<(), HttpError> {
     let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|error| HttpError::internal(&error))?;
     let reader = context.access.reader(caller.principal(), OUTPUT, Weak::new());
-    cresset_tasks::block_in_place(|| reader.record_access(AccessAction::Published, &uuid))?;
+    cresset_tasks::block_in_place(|| reader.write_access_log_entry(AccessAction::Published, &uuid))?;
     Ok(())
 }

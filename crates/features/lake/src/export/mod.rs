@@ -130,7 +130,7 @@ impl LakeExporter<'_> {
             Err(error) => return Err(error),
         };
         let manifest_bytes = self.target.get(MANIFEST)?;
-        let (manifest, account_lookup) = self.claim_lake(manifest_bytes.as_deref())?;
+        let (manifest, account_lookup) = self.verify_and_record_lake_owner(manifest_bytes.as_deref())?;
 
         match versioning_check.and(account_lookup) {
             Ok(account) => Ok(OpenedLake { manifest, manifest_bytes, account }),
@@ -143,7 +143,10 @@ impl LakeExporter<'_> {
     }
 
     /// Checks who owns the lake. Returns the manifest updated with this hub and account, and the result of the account lookup.
-    fn claim_lake(&self, stored: Option<&[u8]>) -> Result<(Manifest, Result<Arc<Account>, LakeError>), LakeError> {
+    fn verify_and_record_lake_owner(
+        &self,
+        stored: Option<&[u8]>,
+    ) -> Result<(Manifest, Result<Arc<Account>, LakeError>), LakeError> {
         let mut manifest: Manifest = stored.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
         let hub = self.context.hub.id().to_string();
         if !manifest.hub.is_empty() && manifest.hub != hub {

@@ -92,10 +92,10 @@ impl ParquetRenderer<'_> {
         let mut builder =
             ObjectRowBuilder::new(self.scanner.context.access.formats(), opened.view(), &current, &earlier);
         if self.scope == RenderScope::All {
-            builder.add_content(batch)?;
+            builder.add_rows_except_sightings(batch)?;
         }
         if !sightings.is_empty() {
-            self.add_sightings(batch, &mut builder, &sightings)?;
+            self.add_sighting_rows(batch, &mut builder, &sightings)?;
         }
 
         Ok(Fingerprints { objects: member.fingerprint, sightings: sightings_fingerprint })
@@ -106,7 +106,7 @@ impl ParquetRenderer<'_> {
         member.earlier.iter().map(|version| self.load_provenance(version)).collect()
     }
 
-    fn add_sightings(
+    fn add_sighting_rows(
         &self,
         batch: &mut RowBatch<'_>,
         object: &mut ObjectRowBuilder<'_>,

@@ -85,13 +85,13 @@ impl<'a> ObjectRowBuilder<'a> {
     }
 
     /// Adds the object's rows to every table except `sightings`.
-    pub(crate) fn add_content(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
-        self.add_summary(batch)?;
+    pub(crate) fn add_rows_except_sightings(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
+        self.add_object_summary_row(batch)?;
         self.add_provenance(batch)?;
         self.add_observable_rows(batch)?;
         self.add_topics(batch)?;
         match self.view.share().media_type.as_str() {
-            INTELMQ_MEDIA_TYPE => self.add_events(batch),
+            INTELMQ_MEDIA_TYPE => self.add_intelmq_event_rows(batch),
             ALERT_MEDIA_TYPE => self.add_alert(batch),
             _ => Ok(()),
         }
@@ -124,7 +124,7 @@ impl<'a> ObjectRowBuilder<'a> {
     }
 
     /// Adds the object's row to the table `objects`. The row gets the strictest marking of the title, creator and tags in it.
-    fn add_summary(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
+    fn add_object_summary_row(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let mut marking = self.object_marking.clone();
         let header_kinds = [UnitKind::Container, UnitKind::Other];
         let title = self.collect_texts_and_merge_markings(&header_kinds, FieldRoles::TITLE, 1, &mut marking).pop();
@@ -235,7 +235,7 @@ impl<'a> ObjectRowBuilder<'a> {
         Ok(())
     }
 
-    fn add_events(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
+    fn add_intelmq_event_rows(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let mut encoded = Ok(());
         let read = each_member(self.view.units(), &["events"], |member| {
             if encoded.is_ok() {

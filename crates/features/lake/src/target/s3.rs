@@ -52,7 +52,7 @@ impl Bucket {
     ) -> Result<Self, LakeError> {
         Ok(Self {
             credentials: Credentials::new(access_key, read_secret(key_file)?.as_str()),
-            remote: OutboundClient::with_plain_loopback(url, egress)?,
+            remote: OutboundClient::new_allowing_loopback_http(url, egress)?,
             url: Url::parse(url).map_err(|_| OutboundError::Address(url.to_owned()))?,
             prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
             region: region.to_owned(),

@@ -80,8 +80,12 @@ async fn a_constituent_gets_neither_amber_nor_an_anonymous_origin() {
 async fn training_tables_lack_victims() {
     let fixture = Fixture::start(AccountKind::Organisation, &[]).await;
     fixture.hub.publish(INTELMQ_MEDIA_TYPE, SAMPLE).await;
-    let lakes =
-        LakeService::with_part_weight(&fixture.hub.context, &fixture.hub.hub.services.log, &[], super::PART_WEIGHT);
+    let lakes = LakeService::new_with_part_size_limit(
+        &fixture.hub.context,
+        &fixture.hub.hub.services.log,
+        &[],
+        super::PART_WEIGHT,
+    );
     let export = |training| {
         let request = ExportRequest { directory: fixture.lake(), account: ACCOUNT.to_owned(), training };
         block_in_place(|| lakes.export(&request)).unwrap();

@@ -120,7 +120,8 @@ async fn a_command_changes_no_other_lake() {
     let context = &fixture.hub.context;
     let kept = fixture.folder.path().join("kept");
     let config = serde_json::from_value(json!({ "name": "kept", "account": ACCOUNT, "directory": kept })).unwrap();
-    let lakes = LakeService::with_part_weight(context, &fixture.hub.hub.services.log, &[config], super::PART_WEIGHT);
+    let lakes =
+        LakeService::new_with_part_size_limit(context, &fixture.hub.hub.services.log, &[config], super::PART_WEIGHT);
     let export = |directory: PathBuf, account: &str| {
         let request = ExportRequest { directory, account: account.to_owned(), training: false };
         block_in_place(|| lakes.export(&request)).err().map(|error| error.message).unwrap_or_default()

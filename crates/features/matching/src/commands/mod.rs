@@ -113,7 +113,7 @@ fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output
     let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
 
     match command {
-        MatchCommand::Ask(arguments) => run_ask(client, arguments, output),
+        MatchCommand::Ask(arguments) => submit_query_and_print_results(client, arguments, output),
 
         // The hub waits up to `wait` seconds for outstanding answers.
         MatchCommand::Show { id, wait } => {
@@ -145,7 +145,7 @@ fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output
     }
 }
 
-fn run_ask(client: &ControlClient, arguments: &AskArguments, output: Output) -> CommandResult {
+fn submit_query_and_print_results(client: &ControlClient, arguments: &AskArguments, output: Output) -> CommandResult {
     let AskArguments { values, file, reason, to, wait } = arguments;
     let mut form =
         MatchQueryForm { values: values.clone(), reason: reason.clone().unwrap_or_default(), to: to.clone() };

@@ -24,7 +24,7 @@ pub(super) fn format_query(query: &QueryView) -> String {
 
     out += &format_queried_hubs(query);
     out += &format_values(query);
-    out += &format_reveals(query);
+    out += &format_revealed_values_section(query);
 
     if query.hubs.iter().any(|holder| holder.state == HolderState::Waiting) {
         out += &format!("\nFor later answers: cresset match show {}\n", query.id);
@@ -39,14 +39,14 @@ fn format_queried_hubs(query: &QueryView) -> String {
         hubs.add_row([
             short_hub_name(&holder.hub),
             &replace_hyphens_with_spaces(holder.state.name()),
-            &format_remarks(holder, query.at),
+            &format_hub_result_details(holder, query.at),
         ]);
     }
     hubs.render_section("Hubs")
 }
 
 /// Formats the section with the values that were revealed to other hubs.
-fn format_reveals(query: &QueryView) -> String {
+fn format_revealed_values_section(query: &QueryView) -> String {
     let mut reveals = Table::new(4);
     for reveal in &query.revealed {
         reveals.add_row([
@@ -58,7 +58,7 @@ fn format_reveals(query: &QueryView) -> String {
     reveals.render_section("Revealed")
 }
 
-fn format_remarks(holder: &HolderView, queried_at: u64) -> String {
+fn format_hub_result_details(holder: &HolderView, queried_at: u64) -> String {
     let mut remarks = Vec::new();
     if holder.matches > 0 {
         remarks.push(pluralise_count(holder.matches, "value"));

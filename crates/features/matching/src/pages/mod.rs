@@ -133,7 +133,7 @@ async fn approve_or_refuse_query(
     if !approves && !fields.has("decision", "refuse") {
         return Err(PageError::bad_request("Choose whether to approve or to refuse."));
     }
-    matching.decide_query(viewer.account.name.clone(), id, approves).await?;
+    matching.approve_or_refuse_pending_query(viewer.account.name.clone(), id, approves).await?;
     Ok(Redirect::to("/matching").into_response())
 }
 
@@ -214,7 +214,7 @@ impl StatusBadge for ReceivedQuery {
 }
 
 impl QueryPage {
-    fn has_unknown(&self) -> bool {
+    fn has_value_with_unknown_verdict(&self) -> bool {
         self.query.values.iter().any(|value| value.verdict == Verdict::Unknown)
     }
 }

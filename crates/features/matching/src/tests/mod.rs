@@ -158,7 +158,8 @@ impl Hub {
 
     /// Sends an arbitrary message, bypassing the service's checks.
     fn send_to(&self, other: &Self, id: ObjectUuid, body: MatchBody) {
-        block_in_place(|| self.publish_planned_object(self.plan_message(id, body, [other.hub.id()].into())?)).unwrap();
+        block_in_place(|| self.publish_planned_object(self.plan_message_release(id, body, [other.hub.id()].into())?))
+            .unwrap();
     }
 
     fn listed(&self) -> MatchingOverview {

@@ -74,8 +74,11 @@ async fn beyond_the_limit_the_newest_values_are_taken() {
     let reader = net.at.pin_account_and_create_reader(None).unwrap();
     let key = OprfKey::from_seed(&[1; 32]);
     let sources = net.at.refresh_and_list_offer_sources(&reader, &mut net.at.offering.lock()).unwrap();
-    let tagged = net.at.compute_offer_tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
-    assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::compute_tag(&key, "domain:example.new")], true));
+    let tagged = net.at.compute_offer_keyed_hashes((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
+    assert_eq!(
+        (tagged.tags, tagged.is_cut),
+        (vec![crate::values::compute_keyed_hash(&key, "domain:example.new")], true)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

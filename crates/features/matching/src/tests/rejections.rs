@@ -21,9 +21,15 @@ async fn a_person_approves_or_declines_within_the_quota() {
     assert_eq!(summary(&net.result(approved).await), (Verdict::Unknown, HolderState::Waiting, None));
     assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
     assert_eq!(net.at.list_pending_approvals().unwrap().len(), 2);
-    assert_eq!(net.at.decide_query("bert".into(), approved, true).await.unwrap().state, ReceivedState::Answered);
-    assert_eq!(net.at.decide_query("bert".into(), declined, false).await.unwrap().state, ReceivedState::Refused);
-    assert!(net.at.decide_query("bert".into(), declined, true).await.is_err());
+    assert_eq!(
+        net.at.approve_or_refuse_pending_query("bert".into(), approved, true).await.unwrap().state,
+        ReceivedState::Answered
+    );
+    assert_eq!(
+        net.at.approve_or_refuse_pending_query("bert".into(), declined, false).await.unwrap().state,
+        ReceivedState::Refused
+    );
+    assert!(net.at.approve_or_refuse_pending_query("bert".into(), declined, true).await.is_err());
     assert_eq!(net.result(approved).await.verdict, Verdict::Match);
     assert_eq!(summary(&net.result(declined).await), (Verdict::Unknown, HolderState::Refused, Some("declined")));
 }

@@ -52,7 +52,7 @@ fn every_spelling_of_a_value_has_its_key_and_tag() {
         let key = case["key"].as_str().unwrap();
         let tag = u64::from_be_bytes(array(&case["tag"]));
         assert_eq!(keys, [key]);
-        assert_eq!(values::compute_tag(&secret, key), tag);
+        assert_eq!(values::compute_keyed_hash(&secret, key), tag);
         assert_eq!(values::blind_value(&blind, key), array::<32>(&case["blinded_element"]));
         assert_eq!(values::unblind_tag(&blind, key, &array(&case["evaluation_element"])), Some(tag));
     }

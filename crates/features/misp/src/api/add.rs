@@ -121,7 +121,7 @@ fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution
         is_published,
 
         // A MISP server sends its custom clusters (such as threat actors) ahead of the event. Embed them now.
-        document: attach_pushed_clusters(api, &account_organisation(reader.account).uuid, document)?,
+        document: attach_pushed_galaxy_clusters(api, &account_organisation(reader.account).uuid, document)?,
         previous,
         authors: vec![reader.account.id],
         source_version: None,
@@ -130,7 +130,7 @@ fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution
 }
 
 /// Attaches the custom clusters that a server has pushed ahead of the event that is tagged with them.
-fn attach_pushed_clusters(api: &ApiState, organisation: &ObjectUuid, document: Vec<u8>) -> Result<Vec<u8>> {
+fn attach_pushed_galaxy_clusters(api: &ApiState, organisation: &ObjectUuid, document: Vec<u8>) -> Result<Vec<u8>> {
     let mut clusters = Revision::default();
     clusters.attach_clusters(&document, None, &|tag| api.events.clusters.get(organisation, tag))?;
     Ok(if clusters.is_empty() { document } else { clusters.apply(&document)? })

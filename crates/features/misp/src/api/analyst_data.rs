@@ -94,11 +94,13 @@ pub(super) async fn list_published_items(
     let kind = parse_kind(&params.subject)?;
     let uuids = params.fields.get("uuid").map(params::as_value_list);
     let uuids = uuids.map(|all| all.iter().filter_map(|uuid| parse_json_uuid(Some(uuid))).collect::<HashSet<_>>());
-    api.run_as_caller(&caller, move |reader| collect_published_items(reader, kind, uuids.as_ref())).await.map(Json)
+    api.run_as_caller(&caller, move |reader| collect_published_analyst_data(reader, kind, uuids.as_ref()))
+        .await
+        .map(Json)
 }
 
 /// Collects the published items of one kind: all, or those in `uuids`. Fails if they do not fit into a response.
-fn collect_published_items(
+fn collect_published_analyst_data(
     reader: &EventReader<'_>,
     kind: ElementKind,
     uuids: Option<&HashSet<ObjectUuid>>,
@@ -141,11 +143,11 @@ pub(super) async fn view_item(State(api): Api, caller: Caller, params: MispParam
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn select_items_to_push(State(api): Api, upload: Upload) -> Result<Json<AnalystDataVersions>> {
-    let mut offered = parse_offer(&upload.body)?;
+    let mut offered = parse_offered_analyst_data(&upload.body)?;
 
     let work = move |reader: &EventReader<'_>| {
         reader.for_each_annotation(ListingScope::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
-            remove_unwanted_offer(reader, &known, &mut offered);
+            drop_offer_unless_owner_update(reader, &known, &mut offered);
             ControlFlow::Continue(())
         })?;
         Ok(offered)
@@ -155,7 +157,7 @@ pub(super) async fn select_items_to_push(State(api): Api, upload: Upload) -> Res
 }
 
 /// Removes a known item from an offer, unless the offer is newer and from the organisation that submitted the item.
-fn remove_unwanted_offer(reader: &EventReader<'_>, known: &Annotation, offered: &mut AnalystDataVersions) {
+fn drop_offer_unless_owner_update(reader: &EventReader<'_>, known: &Annotation, offered: &mut AnalystDataVersions) {
     let uuid = known.own.uuid.hyphenated();
     let Some(offers) = offered.get_mut(known.own.kind.key()) else { return };
     let Some(offered_time) = offers.get(&uuid) else { return };
@@ -168,7 +170,7 @@ fn remove_unwanted_offer(reader: &EventReader<'_>, known: &Annotation, offered: 
 }
 
 /// Parses the list of analyst data that a server offers to push.
-fn parse_offer(body: &[u8]) -> Result<AnalystDataVersions> {
+fn parse_offered_analyst_data(body: &[u8]) -> Result<AnalystDataVersions> {
     let invalid = || {
         ApiError::bad_request(format!(
             "The body must list modification times by type and UUID, in at most {OFFERED_BYTES_MAX} bytes."
@@ -200,7 +202,7 @@ pub(super) async fn import_pushed_item(State(api): Api, OriginalUri(uri): Origin
         let (kind, fields) =
             wrapped.ok_or_else(|| ApiError::bad_request("The body has no `Note`, `Opinion` or `Relationship`."))?;
         let subject_type = parse_subject_kind(fields.get("object_type").and_then(Value::as_str))?;
-        let subject = parse_json_uuid(fields.get("object_uuid")).ok_or_else(no_subject_error)?;
+        let subject = parse_json_uuid(fields.get("object_uuid")).ok_or_else(annotated_element_not_found_error)?;
 
         save_with_replies(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
         Ok(build_success_response(uri.path(), "Analyst Data imported."))
@@ -230,7 +232,7 @@ pub(super) async fn add_item(
     let work = async move {
         let kind = parse_kind(&kind)?;
         let subject_type = parse_subject_kind(Some(&subject_type))?;
-        let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| no_subject_error())?;
+        let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| annotated_element_not_found_error())?;
         let uuid =
             save_with_replies(&api, &upload, kind, upload.parse_fields(kind)?, (subject_type, subject), false).await?;
         respond_with_annotation(api, upload.writer, EventName::Uuid(uuid)).await
@@ -307,8 +309,10 @@ async fn save_with_replies(
         items.first().and_then(|root| parse_json_uuid(root.fields.get("uuid"))).ok_or_else(not_found_error)?;
 
     for item in items {
-        prepare_and_save(api, &upload.writer, move |reader| Ok((prepare_item_version(reader, &item, is_push)?, ())))
-            .await?;
+        prepare_and_save(api, &upload.writer, move |reader| {
+            Ok((prepare_analyst_data_upsert(reader, &item, is_push)?, ()))
+        })
+        .await?;
     }
     Ok(root_uuid)
 }
@@ -348,14 +352,18 @@ fn assign_uuid_and_take_replies(parent: &mut AnalystItem, is_push: bool) -> Vec<
 }
 
 /// Builds the event version that adds `item`, or updates it if it exists. Returns `None` if nothing changes.
-fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: bool) -> Result<Option<PendingVersion>> {
+fn prepare_analyst_data_upsert(
+    reader: &EventReader<'_>,
+    item: &AnalystItem,
+    is_push: bool,
+) -> Result<Option<PendingVersion>> {
     let AnalystItem { kind, subject, .. } = *item;
     let organisation = account_organisation(reader.account);
     let now = reader.now();
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let parse_item = || NewAnnotation::analyst_data(kind, &item.fields, subject, annotator, random_uuid());
 
-    let Some(existing) = find_existing_item(reader, item)? else {
+    let Some(existing) = find_stored_analyst_data(reader, item)? else {
         return begin_adding_annotation(reader, subject, parse_item()?)?.build_pending_version(is_push);
     };
 
@@ -374,7 +382,7 @@ fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: b
 }
 
 /// Finds the stored annotation that has the kind and UUID of `item`.
-fn find_existing_item(reader: &EventReader<'_>, item: &AnalystItem) -> Result<Option<Annotation>> {
+fn find_stored_analyst_data(reader: &EventReader<'_>, item: &AnalystItem) -> Result<Option<Annotation>> {
     let Some(uuid) = parse_json_uuid(item.fields.get("uuid")) else { return Ok(None) };
     let existing = reader.find_annotation(&|kind| kind == item.kind, EventName::Uuid(uuid))?;
     Ok(existing)
@@ -386,7 +394,7 @@ fn begin_adding_annotation<'r, 'a>(
     subject: (ElementKind, ObjectUuid),
     new: NewAnnotation,
 ) -> Result<AnnotationEdit<'r, 'a>> {
-    let annotated = find_target(reader, subject)?;
+    let annotated = find_annotation_target(reader, subject)?;
     let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
     edit.add(&annotated, new);
     Ok(edit)
@@ -400,7 +408,7 @@ fn begin_updating_annotation<'r, 'a>(
     mut fields: Fields,
 ) -> Result<AnnotationEdit<'r, 'a>> {
     let mut edit = begin_own_annotation_edit(reader, existing)?;
-    let annotated = find_target(reader, (item.subject.0, existing.subject))?;
+    let annotated = find_annotation_target(reader, (item.subject.0, existing.subject))?;
 
     // A note cannot move to another element. If it is stored in a separate event, it must stay as restricted as its element.
     fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
@@ -413,7 +421,10 @@ fn begin_updating_annotation<'r, 'a>(
 }
 
 /// Finds the element that analyst data refers to, if it is visible to the caller.
-fn find_target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<AnnotationTarget> {
+fn find_annotation_target(
+    reader: &EventReader<'_>,
+    (kind, uuid): (ElementKind, ObjectUuid),
+) -> Result<AnnotationTarget> {
     let locate =
         |listing| reader.locate_element(listing, kind, EventName::Uuid(uuid)).map(|found| found?.annotation_target());
     let target = match kind {
@@ -427,7 +438,7 @@ fn find_target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)
         },
         _ => locate(ListingScope::AsAuthor)?,
     };
-    target.ok_or_else(no_subject_error)
+    target.ok_or_else(annotated_element_not_found_error)
 }
 
 fn begin_own_annotation_edit<'r, 'a>(
@@ -468,6 +479,6 @@ fn not_found_error() -> ApiError {
     ApiError::not_found("Invalid analyst data.")
 }
 
-fn no_subject_error() -> ApiError {
+fn annotated_element_not_found_error() -> ApiError {
     ApiError::not_found("The annotated element was not found. Send its event first.")
 }

@@ -39,10 +39,10 @@ pub(super) fn append_as_patch(
     let Some(patch) = contributions.prepare_patch(&entry, addition, duplicate, version)? else { return Ok(None) };
 
     // `saw_all` says whether the account may see the whole event. Give up if it may see none of it.
-    let Some(saw_all) = reader.has_full_view_by_part(&entry, &patch.part)? else { return Ok(None) };
+    let Some(saw_all) = reader.infer_full_access_from_subset(&entry, &patch.part)? else { return Ok(None) };
 
     // Embedding a custom cluster (such as a threat actor's description) takes the full merge.
-    if needs_cluster(reader, &organisation, &patch.document)? {
+    if needs_galaxy_cluster_attached(reader, &organisation, &patch.document)? {
         return Ok(None);
     }
 
@@ -82,7 +82,7 @@ fn can_patch(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<bool
     if reader.contributions().queue.find(event, organisation)?.as_ref() != Some(entry) {
         return Ok(false);
     }
-    Ok(*state != ContributionStatus::OnHold && !reader.is_draft_displaced(entry)?)
+    Ok(*state != ContributionStatus::OnHold && !reader.is_draft_shadowed_by_published(entry)?)
 }
 
 /// Chooses a version: a timestamp, which must be later than the last released one.
@@ -94,7 +94,7 @@ fn choose_next_version(released: Option<ObjectVersion>, now: UnixSeconds) -> Obj
 }
 
 /// Returns whether a custom cluster must be attached to `document`, which takes a full merge.
-fn needs_cluster(reader: &EventReader<'_>, organisation: &ObjectUuid, document: &[u8]) -> Result<bool> {
+fn needs_galaxy_cluster_attached(reader: &EventReader<'_>, organisation: &ObjectUuid, document: &[u8]) -> Result<bool> {
     let mut clusters = Revision::default();
     clusters.attach_clusters(document, Some(document), &|tag| reader.events.clusters.get(organisation, tag))?;
     Ok(!clusters.is_empty())

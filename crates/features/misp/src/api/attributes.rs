@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{
 };
 use serde_json::{Value, json};
 
-use super::elements::{ElementChange, live_attributes};
+use super::elements::{ElementChange, iter_non_deleted_attributes};
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::saving::spawn_and_delay_not_found;
@@ -58,7 +58,7 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The updated attribute.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let body = std::mem::take(&mut upload.body);
     let make = move |attribute: &Element<'_>| Ok(ElementChange::Merge(attribute.change(ElementEdit::Fields(&body))?));
     let work = async move { elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
@@ -89,7 +89,7 @@ pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     let make = |attribute: &Element<'_>| ElementChange::from_fields(attribute, &json!({ "deleted": false }));
     let work = async move {
-        elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], upload.parse_subject()?, make).await
+        elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], upload.parse_id_from_path()?, make).await
     };
     Ok(spawn_and_delay_not_found(work).await?.to_response())
 }
@@ -105,7 +105,7 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
 pub(super) async fn import_or_preview_free_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let params = upload.parse_fields(ATTRIBUTE)?;
 
     // A preview only lists what the text contains. The event must still be visible to the caller, and the response
@@ -152,7 +152,7 @@ fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> 
 
 /// Returns the type and value of each of the event's attributes that is not deleted.
 fn collect_live_types_and_values(event: &ServedEvent) -> HashSet<(&str, &str)> {
-    live_attributes(event.fields())
+    iter_non_deleted_attributes(event.fields())
         .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
         .collect()
 }

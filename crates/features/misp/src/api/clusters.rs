@@ -53,7 +53,7 @@ pub(super) async fn import_pushed_clusters(
         let mut imported = 0;
         for cluster in clusters.into_iter().map(Arc::new) {
             if api.events.clusters.insert_if_newer(writer, cluster.clone()) {
-                update_related_events(&api, writer, &cluster).await?;
+                propagate_cluster_to_events(&api, writer, &cluster).await?;
                 imported += 1;
             }
         }
@@ -77,7 +77,7 @@ fn parse_pushed_clusters(upload: &Upload) -> Result<Vec<CustomCluster>> {
 }
 
 /// Updates the events that are tagged with `cluster`, or with a cluster that relates to it.
-async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &CustomCluster) -> Result<()> {
+async fn propagate_cluster_to_events(api: &Arc<ApiState>, writer: &Caller, cluster: &CustomCluster) -> Result<()> {
     let mut tags = vec![cluster.tag.clone()];
     for other in api.events.clusters.list_pushed_by(writer) {
         if other.relates_to(&cluster.uuid) {
@@ -279,7 +279,7 @@ struct ClusterCollector {
 
 impl ClusterCollector {
     /// Adds the wanted clusters of an event. Breaks once they no longer fit into a response.
-    fn add_event(&mut self, event: &EventView, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> ControlFlow<()> {
+    fn add_clusters_of_event(&mut self, event: &EventView, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> ControlFlow<()> {
         // Of two visible copies of one version, the one with the wider distribution wins.
         let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
 
@@ -297,7 +297,7 @@ impl ClusterCollector {
     }
 
     /// Adds the clusters of the named events, up to the size limit.
-    fn add_named_events(
+    fn add_clusters_of_named_events(
         &mut self,
         reader: &EventReader<'_>,
         events: &[EventName],
@@ -305,7 +305,7 @@ impl ClusterCollector {
     ) -> Result<()> {
         for name in events {
             let Some(event) = reader.open_published(*name)? else { continue };
-            if self.add_event(&event, is_wanted).is_break() {
+            if self.add_clusters_of_event(&event, is_wanted).is_break() {
                 break;
             }
         }
@@ -313,7 +313,7 @@ impl ClusterCollector {
     }
 
     /// Adds the clusters of all published events, up to the size limit.
-    fn add_published_events(
+    fn add_clusters_of_published_events(
         &mut self,
         reader: &EventReader<'_>,
         is_wanted: &dyn Fn(&ObjectUuid) -> bool,
@@ -322,7 +322,7 @@ impl ClusterCollector {
             // Load an event only if its index entry lists a wanted cluster.
             let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
             if has_wanted && let Some(event) = reader.load_content(handle)? {
-                return Ok(self.add_event(&event, is_wanted));
+                return Ok(self.add_clusters_of_event(&event, is_wanted));
             }
             Ok(ControlFlow::Continue(()))
         })?;
@@ -348,8 +348,8 @@ fn collect_clusters(
 ) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
     let mut collector = ClusterCollector::default();
     match events {
-        Some(events) => collector.add_named_events(reader, events, is_wanted)?,
-        None => collector.add_published_events(reader, is_wanted)?,
+        Some(events) => collector.add_clusters_of_named_events(reader, events, is_wanted)?,
+        None => collector.add_clusters_of_published_events(reader, is_wanted)?,
     }
     if collector.bytes > RESPONSE_BYTES_MAX {
         return Err(ApiError::response_too_long());

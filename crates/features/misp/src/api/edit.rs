@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{EventName, Revision};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::editing::{PendingVersion, begin_edit_in_portions, lock_own_event};
+use super::editing::{PendingVersion, begin_edit_with_lazy_view, lock_own_event};
 use super::error::{ApiError, Result};
 use super::saving::{
     SavedEvent, respond_with_saved_event, run_blocking_with_state, save_submit_or_publish, spawn_and_delay_not_found,
@@ -39,11 +39,11 @@ const WITHDRAWN: &str =
 )]
 pub(super) async fn edit_event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
-        let name = upload.parse_subject()?;
+        let name = upload.parse_id_from_path()?;
         let is_push = upload.is_push;
         let change = std::mem::take(&mut upload.body);
         let merge = move |reader: &EventReader<'_>| {
-            begin_edit_in_portions(reader, name)?.merge(reader.events, change, is_push, Revision::default())
+            begin_edit_with_lazy_view(reader, name)?.merge(reader.events, change, is_push, Revision::default())
         };
         let pending = api.run_as_caller(&upload.writer, merge).await?;
         let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
@@ -81,7 +81,7 @@ pub(super) async fn publish_or_submit_event(
     upload: Upload,
 ) -> JsonResult {
     let work = async move {
-        let name = upload.parse_subject()?;
+        let name = upload.parse_id_from_path()?;
         let (event, pending) =
             api.run_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
         let Some(pending) = pending else {
@@ -119,7 +119,7 @@ fn build_publish_response(api: &ApiState, path: &str, saved: SavedEvent) -> Json
 /// Returns an event's UUID, and the version to publish unless the event is already published or on hold.
 fn prepare_publication(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, Option<PendingVersion>)> {
     // The caller must see the event, but needs none of its elements.
-    let edit = begin_edit_in_portions(&reader.with_element_filter(Vec::new()), name)?;
+    let edit = begin_edit_with_lazy_view(&reader.with_element_filter(Vec::new()), name)?;
     let event = edit.entry.contribution.event;
 
     match edit.entry.contribution.state {
@@ -149,9 +149,9 @@ pub(super) async fn publish_event_alias(api: Api, uri: OriginalUri, upload: Uplo
 )]
 pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = upload.parse_subject()?;
+        let name = upload.parse_id_from_path()?;
         let draft = move |reader: &EventReader<'_>| {
-            let edit = begin_edit_in_portions(reader, name)?.reserve_tombstone_version();
+            let edit = begin_edit_with_lazy_view(reader, name)?.reserve_tombstone_version();
             let is_live = reader.contributions().is_live(&edit.entry)?;
             Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
@@ -182,7 +182,7 @@ pub(super) async fn delete_draft_or_withdraw(
     upload: Upload,
 ) -> JsonResult {
     let work = async move {
-        let name = upload.parse_subject()?;
+        let name = upload.parse_id_from_path()?;
         let (event, deletion) = api.run_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
 
         let message = match deletion {

@@ -56,15 +56,15 @@ pub(super) struct PendingVersion {
 
 /// Locks and loads an event of the caller's organisation.
 pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit> {
-    let (edit, shown) = begin_edit_in_portions(reader, name)?.replace_view(());
+    let (edit, shown) = begin_edit_with_lazy_view(reader, name)?.replace_view(());
     Ok(edit.replace_view(shown.join_portions().ok_or_else(ApiError::event_not_found)?).0)
 }
 
 /// Like `begin_edit`, for callers that do not inspect the event. Avoids loading a large event into memory at once.
-pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
+pub(super) fn begin_edit_with_lazy_view(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let contributions = reader.contributions();
     let (entry, shown, lock) = lock_own_event(reader, name)?;
-    if reader.is_draft_displaced(&entry)? {
+    if reader.is_draft_shadowed_by_published(&entry)? {
         return Err(forbidden_error(OVERTAKEN));
     }
 
@@ -72,7 +72,7 @@ pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) 
 
     let on_hold = (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
     let after = contributions.find_last_released_version(&entry)?.max(on_hold);
-    let editor = (reader.account.id, reader.has_full_view(&entry)?);
+    let editor = (reader.account.id, reader.can_see_whole_contribution(&entry)?);
     let authors = list_authors_before_edit(&entry.contribution, after);
     Ok(EventEdit { entry, document, view: shown, now: reader.now(), last_released: after, editor, authors, lock })
 }
@@ -85,7 +85,7 @@ fn load_unfiltered_document(reader: &EventReader<'_>, entry: &ContributionEntry)
         return Ok(PackedEvent::from(draft));
     }
 
-    let native = contributions.load_own_published(entry)?.ok_or_else(ApiError::event_not_found)?.native;
+    let native = contributions.load_own_published_document(entry)?.ok_or_else(ApiError::event_not_found)?.native;
     native.ok_or_else(|| forbidden_error("This hub has only a part of this event: change it at its source."))
 }
 
@@ -95,7 +95,7 @@ pub(super) fn lock_own_event(
     reader: &EventReader<'_>,
     name: EventName,
 ) -> Result<(ContributionEntry, EventView, EventLock)> {
-    reader.restore_contribution(name)?;
+    reader.recreate_missing_contribution_record(name)?;
 
     let Some(known) = reader.find_and_reconcile_own_contribution(name)? else {
         // Admit that the event exists only if the caller can see it anyway.

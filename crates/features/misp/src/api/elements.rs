@@ -68,7 +68,7 @@ pub(super) async fn respond_with_element(
         let mut fields = found.element().ok_or_else(|| not_found_error(kind))?.fields.clone();
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
         // Put the exercise flag outside the element, so that a client that edits the element does not send it back.
-        Ok(match reader.shows_exercise(found.event.uuid())? {
+        Ok(match reader.event_shows_exercise_data(found.event.uuid())? {
             true => json!({ kind.key(): fields, "exercise": true }),
             false => json!({ kind.key(): fields }),
         })
@@ -85,7 +85,7 @@ pub(super) async fn add_attributes_or_objects(
     duplicate: Option<Vec<Vec<SearchTerm>>>,
     check: impl FnOnce(&ServedEvent) -> Result<()> + Send + 'static,
 ) -> Result<Vec<Value>> {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let body = std::mem::take(&mut upload.body);
 
     // Try a patch first, which does not load the whole event.
@@ -121,7 +121,7 @@ pub(super) async fn add_elements_to_event(
     kind: ElementKind,
     build_elements: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>> + Send + 'static,
 ) -> Result<Vec<Value>> {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let work = move |reader: &EventReader<'_>| {
         let edit = begin_edit(reader, name)?;
         let Some(new) = build_elements(reader, &edit.view)? else { return Ok(None) };
@@ -246,7 +246,7 @@ pub(super) async fn delete_own_element(
     kinds: &'static [ElementKind],
 ) -> Result<EditedElement> {
     let is_hard = upload.asks_for_hard_delete();
-    edit_own_element(api, &upload.writer, kinds, upload.parse_subject()?, move |_| {
+    edit_own_element(api, &upload.writer, kinds, upload.parse_id_from_path()?, move |_| {
         Ok(ElementChange::Delete { is_hard })
     })
     .await
@@ -254,12 +254,12 @@ pub(super) async fn delete_own_element(
 
 /// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.
 pub(super) fn build_attribute_deletions(object: &Fields, is_gone: &dyn Fn(&str) -> bool) -> Vec<Value> {
-    let uuids = live_attributes(object).filter_map(|attribute| attribute.get("uuid")?.as_str());
+    let uuids = iter_non_deleted_attributes(object).filter_map(|attribute| attribute.get("uuid")?.as_str());
     uuids.filter(|uuid| is_gone(uuid)).map(|uuid| json!({ "uuid": uuid, "deleted": true })).collect()
 }
 
 /// The attributes of an object or event that are not deleted.
-pub(super) fn live_attributes(parent: &Fields) -> impl Iterator<Item = &Fields> {
+pub(super) fn iter_non_deleted_attributes(parent: &Fields) -> impl Iterator<Item = &Fields> {
     list_items(parent, "Attribute").filter_map(Value::as_object).filter(|attribute| !is_true(attribute.get("deleted")))
 }
 

@@ -150,7 +150,7 @@ impl ViewOptions {
         let event = if self.is_pull {
             reader.for_pull().open_published(name)?
         } else {
-            reader.with_other_formats().with_related(self.with_related).open_draft_or_published(name)?
+            reader.with_other_formats().with_related_events(self.with_related).open_draft_or_published(name)?
         };
         let Some(mut event) = event else { return Ok(None) };
         let sightings = if self.with_sightings { reader.load_sightings_with_draft(&event)? } else { Vec::new() };

@@ -84,7 +84,7 @@ impl IndexRequest {
         for line in drafts.lines.values().filter(|line| self.matches_entry(line)) {
             builder.add_row(IndexRow::Line(line))?;
         }
-        for handles in reader.scan_batches(&reader.build_search_query(&self.criteria)?) {
+        for handles in reader.scan_current_versions_in_batches(&reader.build_search_query(&self.criteria)?) {
             builder.add_batch(handles?)?;
         }
         builder.add_tombstones()?;

@@ -48,7 +48,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::error::JsonResult;
-use self::paths::{with_named_parameters, with_path_alias};
+use self::paths::{add_named_parameter_paths, with_path_alias};
 use self::state::Api;
 
 pub(crate) use proposals::import_proposals;
@@ -56,7 +56,7 @@ pub(crate) use release::{collect_recipient_countries, format_withholding_reasons
 pub(crate) use state::ApiState;
 
 /// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
-/// put parameters into the path (`/events/view/7/deleted:1`), so `with_named_parameters` gives a route a wildcard
+/// put parameters into the path (`/events/view/7/deleted:1`), so `add_named_parameter_paths` gives a route a wildcard
 /// tail. `with_path_alias` serves a route under a second path.
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     // The server and the caller's account.
@@ -71,16 +71,16 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Whole events.
     router = router
-        .routes(with_path_alias("/events", with_named_parameters(routes!(events::list_events))))
-        .routes(with_named_parameters(routes!(events::view)))
+        .routes(with_path_alias("/events", add_named_parameter_paths(routes!(events::list_events))))
+        .routes(add_named_parameter_paths(routes!(events::view)))
         .routes(routes!(feed::serve_manifest))
         .routes(routes!(feed::serve_event_file))
-        .routes(with_named_parameters(routes!(add::add_event)))
-        .routes(with_named_parameters(routes!(edit::edit_event)))
-        .routes(with_named_parameters(routes!(edit::publish_or_submit_event)))
+        .routes(add_named_parameter_paths(routes!(add::add_event)))
+        .routes(add_named_parameter_paths(routes!(edit::edit_event)))
+        .routes(add_named_parameter_paths(routes!(edit::publish_or_submit_event)))
         .routes(routes!(edit::publish_event_alias))
-        .routes(with_named_parameters(routes!(edit::unpublish_event)))
-        .routes(with_named_parameters(routes!(edit::delete_draft_or_withdraw)))
+        .routes(add_named_parameter_paths(routes!(edit::unpublish_event)))
+        .routes(add_named_parameter_paths(routes!(edit::delete_draft_or_withdraw)))
         .routes(routes!(push::select_events_to_push))
         .routes(routes!(push::advertise_report_support))
         .routes(routes!(events::view_event_alias))
@@ -90,35 +90,35 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     // Single elements of an event.
     router = router
         .routes(routes!(attributes::view))
-        .routes(with_named_parameters(routes!(attributes::add)))
-        .routes(with_named_parameters(routes!(attributes::edit)))
-        .routes(with_named_parameters(routes!(attributes::delete)))
+        .routes(add_named_parameter_paths(routes!(attributes::add)))
+        .routes(add_named_parameter_paths(routes!(attributes::edit)))
+        .routes(add_named_parameter_paths(routes!(attributes::delete)))
         .routes(routes!(attributes::restore))
-        .routes(with_named_parameters(routes!(attributes::import_or_preview_free_text)))
+        .routes(add_named_parameter_paths(routes!(attributes::import_or_preview_free_text)))
         .routes(routes!(objects::view))
-        .routes(with_named_parameters(routes!(objects::add)))
+        .routes(add_named_parameter_paths(routes!(objects::add)))
         .routes(routes!(objects::edit))
-        .routes(with_named_parameters(routes!(objects::delete)))
+        .routes(add_named_parameter_paths(routes!(objects::delete)))
         .routes(routes!(objects::add_reference))
-        .routes(with_named_parameters(routes!(objects::delete_reference)))
-        .routes(with_named_parameters(routes!(reports::serve_report_list)))
+        .routes(add_named_parameter_paths(routes!(objects::delete_reference)))
+        .routes(add_named_parameter_paths(routes!(reports::serve_report_list)))
         .routes(routes!(reports::view))
         .routes(routes!(reports::add))
         .routes(routes!(reports::edit))
-        .routes(with_named_parameters(routes!(reports::delete)));
+        .routes(add_named_parameter_paths(routes!(reports::delete)));
 
     // Analysts' notes and opinions, and proposed changes to attributes.
     router = router
         .routes(routes!(analyst_data::list_modification_times))
-        .routes(with_named_parameters(routes!(analyst_data::list_published_items)))
+        .routes(add_named_parameter_paths(routes!(analyst_data::list_published_items)))
         .routes(routes!(analyst_data::view_item))
         .routes(routes!(analyst_data::select_items_to_push))
         .routes(routes!(analyst_data::import_pushed_item))
         .routes(routes!(analyst_data::add_item))
         .routes(routes!(analyst_data::edit_item))
         .routes(routes!(analyst_data::delete_item))
-        .routes(with_named_parameters(routes!(proposals::list_proposals)))
-        .routes(with_named_parameters(routes!(proposals::list_proposals_alias)))
+        .routes(add_named_parameter_paths(routes!(proposals::list_proposals)))
+        .routes(add_named_parameter_paths(routes!(proposals::list_proposals_alias)))
         .routes(routes!(proposals::view))
         .routes(routes!(proposals::import_pushed_proposals))
         .routes(routes!(proposals::propose_new_attribute))
@@ -137,16 +137,16 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Searches and exports.
     router = router
-        .routes(with_path_alias("/events/restSearch.json", with_named_parameters(routes!(search::search_events))))
+        .routes(with_path_alias("/events/restSearch.json", add_named_parameter_paths(routes!(search::search_events))))
         .routes(with_path_alias(
             "/attributes/restSearch.json",
-            with_named_parameters(routes!(search::search_attributes)),
+            add_named_parameter_paths(routes!(search::search_attributes)),
         ))
-        .routes(with_path_alias("/objects/restSearch.json", with_named_parameters(routes!(search::search_objects))))
-        .routes(with_named_parameters(routes!(search::download::download_block_list)))
-        .routes(with_named_parameters(routes!(search::download::download_csv)))
-        .routes(with_named_parameters(routes!(search::download::download_suricata_rules)))
-        .routes(with_named_parameters(routes!(search::download::download_stix_bundle)))
+        .routes(with_path_alias("/objects/restSearch.json", add_named_parameter_paths(routes!(search::search_objects))))
+        .routes(add_named_parameter_paths(routes!(search::download::download_block_list)))
+        .routes(add_named_parameter_paths(routes!(search::download::download_csv)))
+        .routes(add_named_parameter_paths(routes!(search::download::download_suricata_rules)))
+        .routes(add_named_parameter_paths(routes!(search::download::download_stix_bundle)))
         .routes(routes!(find::find_events_by_value))
         .routes(routes!(warninglists::list_warning_lists))
         .routes(routes!(warninglists::look_up_values));
@@ -173,7 +173,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(tags::validate_and_echo_tag))
         .routes(routes!(tags::list_sync_filter_choices))
         .routes(routes!(session::view_organisation))
-        .routes(with_path_alias("/galaxies", with_named_parameters(routes!(galaxies::list_galaxies))))
+        .routes(with_path_alias("/galaxies", add_named_parameter_paths(routes!(galaxies::list_galaxies))))
         .routes(routes!(galaxies::view))
         .routes(with_path_alias("/taxonomies", routes!(taxonomies::list_taxonomies)))
         .routes(routes!(taxonomies::view))
@@ -182,6 +182,6 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(sharing_groups::view))
         .routes(with_path_alias(
             "/organisations",
-            with_named_parameters(routes!(session::list_host_and_own_organisations)),
+            add_named_parameter_paths(routes!(session::list_host_and_own_organisations)),
         ))
 }

@@ -11,7 +11,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::random_uuid;
-use super::elements::{ElementChange, build_attribute_deletions, live_attributes};
+use super::elements::{ElementChange, build_attribute_deletions, iter_non_deleted_attributes};
 use super::error::{ApiError, forbidden_error};
 use super::params::MispParams;
 use super::saving::{build_success_response, spawn_and_delay_not_found};
@@ -73,7 +73,7 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The updated object.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let mut fields = upload.parse_fields(OBJECT)?;
     let build_change = move |object: &Element<'_>| {
         // The object's timestamp must advance when its attributes change, or pulling servers skip them.
@@ -161,14 +161,15 @@ fn build_duplicate_key(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]
         Some(other) => other.to_string(),
         None => String::new(),
     };
-    let values = live_attributes(object)
+    let values = iter_non_deleted_attributes(object)
         .map(|attribute| ["object_relation", "type", "value"].map(|key| text(attribute.get(key))));
     (object.get("name"), values.collect())
 }
 
 /// The terms that every duplicate of an object has, each as a group of its own.
 fn build_duplicate_search_terms(object: &Fields) -> Vec<Vec<SearchTerm>> {
-    let values = live_attributes(object).filter_map(|attribute| attribute.get("value")?.as_str()).map(str::trim);
+    let values =
+        iter_non_deleted_attributes(object).filter_map(|attribute| attribute.get("value")?.as_str()).map(str::trim);
     values.filter(|value| !value.is_empty()).map(|value| vec![SearchTerm::Exact(value.to_lowercase())]).collect()
 }
 

@@ -38,7 +38,7 @@ impl<S: Send + Sync> FromRequest<S> for MispParams {
         let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable_error("path"))?;
         for (name, value) in &path {
             match name {
-                "named" => params.add_path_parameters(extract_raw_tail(&parts)?, value),
+                "named" => params.add_path_parameters(extract_undecoded_path_suffix(&parts)?, value),
                 _ => params.subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
             }
         }
@@ -92,7 +92,7 @@ impl MispParams {
 }
 
 /// Cuts the route's wildcard tail out of the URI, because the router offers it only decoded.
-fn extract_raw_tail(parts: &Parts) -> Result<&str> {
+fn extract_undecoded_path_suffix(parts: &Parts) -> Result<&str> {
     let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable_error("path"))?.as_str();
     let prefix_segments = route.matches('/').count();
     Ok(parts.uri.path().splitn(prefix_segments + 1, '/').nth(prefix_segments).unwrap_or_default())

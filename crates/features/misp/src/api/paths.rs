@@ -12,7 +12,7 @@ use super::ApiState;
 type Route = UtoipaMethodRouter<Arc<ApiState>>;
 
 /// Makes a route also accept path parameters in MISP's form `/name:value/name:value`.
-pub(super) fn with_named_parameters((schemas, mut paths, router): Route) -> Route {
+pub(super) fn add_named_parameter_paths((schemas, mut paths, router): Route) -> Route {
     let tail = ParameterBuilder::new()
         .name("named")
         .parameter_in(ParameterIn::Path)

@@ -64,7 +64,7 @@ fn close_proposal_if_permitted(
     // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
     let closed = proposal.closed(now);
     if is_own_proposal {
-        annotations.revision.update(PROPOSAL, closed.uuid, pick_state_fields(&closed.fields));
+        annotations.revision.update(PROPOSAL, closed.uuid, pick_timestamp_and_deleted_fields(&closed.fields));
     } else {
         annotations.add(&proposal.own, closed);
     }
@@ -112,7 +112,7 @@ pub(super) fn find_open_proposal(reader: &EventReader<'_>, name: &str) -> Result
     found.ok_or_else(not_found_error)
 }
 
-pub(super) fn pick_state_fields(proposal: &Fields) -> Fields {
+pub(super) fn pick_timestamp_and_deleted_fields(proposal: &Fields) -> Fields {
     let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
     state.map(|(key, value)| (key.clone(), value.clone())).collect()
 }

@@ -19,7 +19,7 @@ use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::proposal_resolution::{
-    PROPOSAL, Resolution, accept_or_discard_proposal, find_open_proposal, pick_state_fields,
+    PROPOSAL, Resolution, accept_or_discard_proposal, find_open_proposal, pick_timestamp_and_deleted_fields,
 };
 use super::read::RESPONSE_BYTES_MAX;
 use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
@@ -169,7 +169,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 )]
 pub(super) async fn import_pushed_proposals(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = upload.parse_subject()?;
+        let name = upload.parse_id_from_path()?;
         let pushed = params::parse_json_within_limit::<Vec<Fields>>(&upload.body)?;
         let (stored, failed) =
             prepare_and_save(&api, &upload.writer, move |reader| merge_pushed_proposals(reader, name, &pushed)).await?;
@@ -218,7 +218,7 @@ fn merge_pushed_proposals(
     let annotations = reader.load_annotations(ListingScope::AsAuthor, &event)?;
     let existing: HashMap<ObjectUuid, &Annotation> =
         annotations.iter().map(|annotation| (annotation.own.uuid, annotation)).collect();
-    let attributes = find_changed_attributes(&event, pushed);
+    let attributes = find_attributes_targeted_by_proposals(&event, pushed);
 
     // Note who is proposing. A proposal for a new attribute is attached to the event as a whole.
     let organisation = account_organisation(reader.account);
@@ -289,7 +289,10 @@ fn parse_changed_attribute_uuid(proposal: &Fields) -> Option<ObjectUuid> {
 }
 
 /// Finds the visible attributes of `event` that any of `proposals` would change.
-fn find_changed_attributes(event: &EventView, proposals: &[Fields]) -> HashMap<ObjectUuid, (AnnotationTarget, Fields)> {
+fn find_attributes_targeted_by_proposals(
+    event: &EventView,
+    proposals: &[Fields],
+) -> HashMap<ObjectUuid, (AnnotationTarget, Fields)> {
     let uuids: HashSet<ObjectUuid> = proposals.iter().filter_map(parse_changed_attribute_uuid).collect();
 
     let mut attributes = HashMap::new();
@@ -362,7 +365,7 @@ async fn save_proposal(
     kind: ElementKind,
     request_fields: Fields,
 ) -> Result<Fields> {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let store = move |reader: &EventReader<'_>| prepare_proposal(reader, kind, name, &request_fields);
     let (uuid, submitted) = prepare_and_save(&api, &upload.writer, store).await?;
 
@@ -395,7 +398,7 @@ fn prepare_proposal(
     let uuid = proposal.uuid;
     let fields = proposal.fields.clone();
     // Repeating a discarded proposal reopens it.
-    edit.revision.update(PROPOSAL, uuid, pick_state_fields(&fields));
+    edit.revision.update(PROPOSAL, uuid, pick_timestamp_and_deleted_fields(&fields));
     edit.add(&target, proposal);
     Ok((edit.build_pending_version(annotator.is_server)?, (uuid, fields)))
 }

@@ -20,11 +20,11 @@ pub(super) fn build_release_section(report: &PublishResponse) -> Result<Value> {
     if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
         return Err(refusal(&format_withholding_reasons(object)));
     }
-    Ok(render_release(report, object, &recipients))
+    Ok(render_release_section(report, object, &recipients))
 }
 
 /// Renders the `Release` section for an event that was not refused.
-fn render_release(report: &PublishResponse, object: &PublishedObject, recipients: &BTreeSet<&str>) -> Value {
+fn render_release_section(report: &PublishResponse, object: &PublishedObject, recipients: &BTreeSet<&str>) -> Value {
     let held = count_withheld_units(object);
     let goes_out = report.hold.as_ref().map(|hold| hold.due);
     let mut release = json!({ "to": recipients, "queued": object.queued, "held": held, "goes_out": goes_out });

@@ -104,7 +104,7 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The updated report.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let name = upload.parse_subject()?;
+    let name = upload.parse_id_from_path()?;
     let mut given = upload.parse_fields(REPORT)?;
     // Ignore the timestamp, since clients echo the old one.
     given.remove("timestamp");

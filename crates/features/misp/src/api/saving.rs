@@ -127,26 +127,26 @@ async fn publish_without_review(
     };
     let (pending, claimed, previous) = run_blocking_with_state(api, claim).await?;
 
-    let (state, release) = match release_document(api, document.clone()).await {
+    let (state, release) = match publish_and_report_status(api, document.clone()).await {
         Ok(published) => published,
         Err(error) => return Err(revert_claim_and_choose_error(api, claimed, previous, error).await),
     };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
 
     let contribution = build_contribution(api, caller, &pending, state.clone());
-    record_publication(api, caller, contribution, document).await;
+    record_and_log_publication(api, caller, contribution, document).await;
     Ok(SavedEvent { event: pending.event, title: pending.title, state, release: Some(release) })
 }
 
 /// Publishes a document. Returns its new state, and the `Release` section of the response.
-async fn release_document(api: &ApiState, document: PublishDocument) -> Result<(ContributionStatus, Value)> {
+async fn publish_and_report_status(api: &ApiState, document: PublishDocument) -> Result<(ContributionStatus, Value)> {
     let report = api.publisher.publish_from_gateway(document).await?;
     let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     Ok((state, build_release_section(&report)?))
 }
 
 /// Records a release and logs the access. The event is published already, so errors do not fail the request.
-async fn record_publication(
+async fn record_and_log_publication(
     api: &Arc<ApiState>,
     caller: &Caller,
     contribution: Contribution,

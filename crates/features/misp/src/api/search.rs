@@ -65,7 +65,8 @@ pub(super) async fn search_objects(api: Api, caller: Caller, params: MispParams)
 }
 
 async fn serve_rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSearchScope) -> Result<Response> {
-    stream_search_results(api, caller, url::collect_parameters(params, url::positional_names(scope))?, scope).await
+    stream_search_results(api, caller, url::collect_parameters(params, url::positional_parameter_names(scope))?, scope)
+        .await
 }
 
 /// Runs a search as `caller`, and streams the results in the requested format.

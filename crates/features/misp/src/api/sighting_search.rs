@@ -192,7 +192,7 @@ fn join_with_context(
     }
 
     // Copy lazily, so that the caller can stop at the size limit.
-    sightings.into_iter().map(move |sighting| context.attach_to(sighting))
+    sightings.into_iter().map(move |sighting| context.attach_to_sighting(sighting))
 }
 
 /// What one event says about its sighted attributes, by their UUIDs.
@@ -232,7 +232,7 @@ impl SightingContext {
     }
 
     /// Pairs a sighting with a copy of its context.
-    fn attach_to(&self, sighting: ServedSighting) -> SightingWithContext {
+    fn attach_to_sighting(&self, sighting: ServedSighting) -> SightingWithContext {
         let uuid = sighting.sighting.attribute.hyphenated();
         let value = self.values.get(&uuid).cloned().unwrap_or_default();
         SightingWithContext {

@@ -127,7 +127,7 @@ pub(super) async fn list_all_visible(State(api): Api, caller: Caller, params: Mi
 pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let context = params.fields.get("context").and_then(Value::as_str);
     let context = context.map_or(Ok(SightingScope::Anything), SightingScope::parse)?;
-    search_in_scope(api, caller, params, context).await
+    serve_sighting_search(api, caller, params, context).await
 }
 
 /// Searches the sightings of given events or attributes. Used by servers that pull.
@@ -142,11 +142,11 @@ pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Resu
 )]
 pub(super) async fn search_by_event_or_attribute(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let context = SightingScope::parse(&params.subject)?;
-    search_in_scope(api, caller, params, context).await
+    serve_sighting_search(api, caller, params, context).await
 }
 
 /// Validates a search for sightings, runs it, and responds in the form of MISP's `restSearch`.
-async fn search_in_scope(
+async fn serve_sighting_search(
     State(api): Api,
     caller: Caller,
     params: MispParams,

@@ -35,7 +35,7 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         let name = tag.clone();
         let attach_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
-        if change_local_tags(&api, &caller, element, attach_local).await?.is_some() {
+        if change_foreign_event_local_tags(&api, &caller, element, attach_local).await?.is_some() {
             return Ok(build_success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
 
@@ -79,7 +79,7 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         let name = tag.clone();
         let remove_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
-        match change_local_tags(&api, &caller, element, remove_local).await? {
+        match change_foreign_event_local_tags(&api, &caller, element, remove_local).await? {
             Some(true) => return Ok(build_success_response(uri.path(), &format!("Tag {tag} successfully removed."))),
             Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
             None => {}
@@ -116,7 +116,7 @@ async fn untag_own_element(
 }
 
 /// Changes the local tags on another organisation's visible event. For any other target, does nothing and returns `None`.
-async fn change_local_tags<T: Send + 'static>(
+async fn change_foreign_event_local_tags<T: Send + 'static>(
     api: &Arc<ApiState>,
     caller: &Caller,
     name: EventName,

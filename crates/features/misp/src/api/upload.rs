@@ -81,7 +81,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
 
 impl Upload {
     /// The UUID or numeric id in the path.
-    pub(super) fn parse_subject(&self) -> Result<EventName> {
+    pub(super) fn parse_id_from_path(&self) -> Result<EventName> {
         EventName::parse(&self.subject).ok_or_else(ApiError::event_not_found)
     }
 

@@ -29,7 +29,9 @@ impl PushCandidates {
         let pushed = if has_offers {
             None
         } else {
-            Some(state.entries().filter(|(_, entry)| entry.may_be_stored()).map(|(event, _)| *event).collect())
+            Some(
+                state.entries().filter(|(_, entry)| entry.may_have_reached_server()).map(|(event, _)| *event).collect(),
+            )
         };
 
         let read = connector.run_as_server_account(move |reader| {

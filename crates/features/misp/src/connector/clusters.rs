@@ -19,7 +19,7 @@ type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 /// Downloads the custom clusters (descriptions of threat actors, tools and the like) that a MISP event's tags refer
 /// to, and returns its `document` with them embedded. Without this, other hubs would get only the tags. `creator`
 /// applies to clusters that name none.
-pub(super) async fn fetch_and_attach(
+pub(super) async fn fetch_and_embed_clusters(
     server: &MispServerClient,
     mut document: Vec<u8>,
     creator: &Organisation,
@@ -31,7 +31,7 @@ pub(super) async fn fetch_and_attach(
         // Try to embed what we have. Parsing is slow, so the data moves to a blocking thread and back.
         let missing;
         (document, missing, fetched) = cresset_tasks::spawn_blocking(move || {
-            let (document, missing) = attach_fetched(document, &fetched);
+            let (document, missing) = embed_clusters_or_list_missing(document, &fetched);
             (document, missing, fetched)
         })
         .await
@@ -60,7 +60,7 @@ async fn fetch_valid_cluster(
 
 /// Embeds the fetched clusters, or returns the document unchanged with the UUIDs still to fetch. An invalid document is also
 /// returned unchanged, for the parser to reject.
-fn attach_fetched(document: Vec<u8>, fetched: &FetchedClusters) -> (Vec<u8>, Vec<ObjectUuid>) {
+fn embed_clusters_or_list_missing(document: Vec<u8>, fetched: &FetchedClusters) -> (Vec<u8>, Vec<ObjectUuid>) {
     let missing = RefCell::new(BTreeSet::new());
     let mut revision = Revision::default();
     let find = |name: &str| {

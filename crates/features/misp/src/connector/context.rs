@@ -87,7 +87,14 @@ async fn push_event_context(
 
             // In MISP, each hop narrows how far data may be passed on. In a push, that is the sender's job.
             lower_distribution(&mut fields);
-            push_item(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
+            push_item_logging_rejection(
+                server,
+                event,
+                "galaxies/pushCluster",
+                None,
+                json!([{ "GalaxyCluster": fields }]),
+            )
+            .await?;
         }
     }
 
@@ -99,9 +106,9 @@ async fn push_event_context(
     }
 
     // Send only the proposals that the server lacks, or still has open although they are closed.
-    let proposals = proposals::prepare_unsynced_for_push(server, event, proposals).await?;
+    let proposals = proposals::prepare_unsynced_proposals_for_push(server, event, proposals).await?;
     if !proposals.is_empty() {
-        push_item(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
+        push_item_logging_rejection(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
     }
     Ok(())
 }
@@ -118,13 +125,14 @@ async fn push_analyst_data(server: &MispServerClient, event: &ObjectUuid, items:
         let kind = item.own.kind;
         let mut fields = item.into_portable();
         lower_distribution(&mut fields);
-        push_item(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
+        push_item_logging_rejection(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields }))
+            .await?;
     }
     Ok(())
 }
 
 /// Pushes one item and only logs a rejection, since a server rejects items that it created itself or has blocklisted.
-async fn push_item(
+async fn push_item_logging_rejection(
     server: &MispServerClient,
     event: &ObjectUuid,
     route: &'static str,
@@ -132,7 +140,7 @@ async fn push_item(
     body: Value,
 ) -> Result<()> {
     if let Some(reason) =
-        server.extract_permanent_refusal(server.push_related_data(route, in_path, &body).await).await?
+        server.extract_permanent_refusal(server.post_json_to_route(route, in_path, &body).await).await?
     {
         tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected a cluster, note or proposal");
     }

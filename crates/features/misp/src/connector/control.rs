@@ -44,7 +44,7 @@ impl MispConnectorSet {
         let mut followers = JoinSet::new();
         let mut rounds = Vec::new();
         for connector in self.0.values() {
-            followers.spawn_boxed(connector.clone().follow_removals());
+            followers.spawn_boxed(connector.clone().handle_removals_from_change_feed());
             rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
         }
         runner::run_connectors_until_stopped(rounds, stop).await;
@@ -112,7 +112,7 @@ impl MispConnector {
 
         // Even after a failure, report what still waits and what this run has done.
         self.report_backlog(state);
-        let events = state.take_changed();
+        let events = state.take_changed_outcomes();
         let sightings = std::mem::take(&mut state.sightings);
         self.build_and_store_report(direction, events, sightings, outcome.as_ref().err())
     }
@@ -172,13 +172,13 @@ impl MispConnector {
         if self.config.push {
             warnings.extend(collect_push_permission_warnings(&server, &capabilities).await);
         }
-        warnings.extend(self.check_local_organisations(&server).await);
+        warnings.extend(self.build_missing_organisations_warning(&server).await);
         warnings.extend(sync_links::collect_link_warnings(&server).await);
         Ok((format!("MISP {}", capabilities.version), warnings))
     }
 
     /// Warns if a pull would publish nothing: it takes only the events of local or configured organisations.
-    async fn check_local_organisations(&self, server: &MispServerClient) -> Option<String> {
+    async fn build_missing_organisations_warning(&self, server: &MispServerClient) -> Option<String> {
         match server.fetch_local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
                 Some("the server has no local organisation, so none of its events is published".to_owned())

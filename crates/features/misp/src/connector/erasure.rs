@@ -12,7 +12,7 @@ use super::{MispConnector, MispSourceKind, SyncEntry, SyncState};
 
 impl MispConnector {
     /// Follows the change feed until the future is dropped.
-    pub(super) async fn follow_removals(self: Arc<Self>) {
+    pub(super) async fn handle_removals_from_change_feed(self: Arc<Self>) {
         let handle = |removals: &[RemovedVersion]| {
             let erased = removals.iter().filter(|removal| removal.is_erased && removal.live_since.is_none());
             self.clear_details(&erased.map(|removal| removal.uuid).collect::<Vec<_>>())?;
@@ -54,7 +54,7 @@ impl MispConnector {
 
     /// The sync entry, without details, of an event that the server may have received from this hub.
     pub(crate) fn load_pushed_entry(&self, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
-        Ok(SyncState::load_entry(&self.state_store, event)?.filter(SyncEntry::may_be_stored))
+        Ok(SyncState::load_entry(&self.state_store, event)?.filter(SyncEntry::may_have_reached_server))
     }
 
     fn clear_details(&self, events: &[ObjectUuid]) -> Result<(), ServiceError> {

@@ -35,7 +35,7 @@ pub(super) async fn download_and_publish_event(
     waiting: &SyncEntry,
 ) -> Result<OutcomeWithReason> {
     // No download is needed if we have this version already, or somebody else owns the event.
-    if let Some(resolution) = migrate_owner_and_decide_skip(connector, event, waiting)? {
+    if let Some(resolution) = migrate_owner_and_precheck_pull(connector, event, waiting)? {
         return Ok(resolution);
     }
 
@@ -75,7 +75,7 @@ async fn claim_and_publish(
 ) -> Result<OutcomeWithReason> {
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
-    if let Some(resolution) = migrate_owner_and_decide_skip(connector, event, waiting)? {
+    if let Some(resolution) = migrate_owner_and_precheck_pull(connector, event, waiting)? {
         return Ok(resolution);
     }
 
@@ -114,7 +114,7 @@ async fn download_event(
     // A server's event only names its custom clusters in tags, so fetch them separately.
     let document = match source {
         PullSource::Server(server) => {
-            clusters::fetch_and_attach(server, document, &host_organisation(&connector.hub)).await?
+            clusters::fetch_and_embed_clusters(server, document, &host_organisation(&connector.hub)).await?
         }
         PullSource::Feed(_) => document,
     };
@@ -181,7 +181,7 @@ fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, wa
 /// Returns the outcome of pulling a MISP event if it is clear without a download: somebody else owns the event, or
 /// the hub has this version already. Only an event's owner, who first published it, may update it. Returns `None`
 /// if the event must be fetched. `waiting` is its queue entry, with the version that the server lists.
-pub(super) fn migrate_owner_and_decide_skip(
+pub(super) fn migrate_owner_and_precheck_pull(
     connector: &MispConnector,
     event: &ObjectUuid,
     waiting: &SyncEntry,

@@ -22,7 +22,7 @@ use crate::reader::{EventFingerprint, EventReader};
 pub(super) type VisibleEvent = (ObjectUuid, EventFingerprint);
 
 /// Pushes each event and records its outcome. Stops after repeated failures.
-pub(super) async fn push_all(
+pub(super) async fn push_events_and_record_outcomes(
     connector: &MispConnector,
     server: &MispServerClient,
     state: &mut SyncState,
@@ -175,15 +175,17 @@ impl EventPush<'_> {
                 UpdateAttempt::DeletionsIgnored { remaining } => undeleted = remaining,
 
                 // Nothing was sent, because it would change nothing. Do not try again now.
-                UpdateAttempt::Skipped { remaining } => return Ok(Some(self.build_still_there_entry(remaining))),
+                UpdateAttempt::Skipped { remaining } => {
+                    return Ok(Some(self.build_incomplete_deletion_entry(remaining)));
+                }
             }
         }
 
-        Ok(Some(self.build_still_there_entry(undeleted)))
+        Ok(Some(self.build_incomplete_deletion_entry(undeleted)))
     }
 
     /// Builds the entry for a server that still has `undeleted` elements which it must not keep.
-    fn build_still_there_entry(&self, undeleted: usize) -> SyncEntry {
+    fn build_incomplete_deletion_entry(&self, undeleted: usize) -> SyncEntry {
         let first_attempt = SyncEntry::new(self.version, SyncOutcome::StillThere, "");
         retraction::build_ignored_deletion_entry(self.previous.unwrap_or(&first_attempt), self.version, undeleted)
     }
@@ -247,7 +249,7 @@ impl EventPush<'_> {
 
         // Each push alerts the server's users, so send nothing that would change nothing.
         let is_current = missing.describe().is_none() && !update.differs;
-        if let Some(outcome) = self.decide_whether_to_skip_update(&remote, is_current, &update.removed) {
+        if let Some(outcome) = self.outcome_if_update_is_redundant(&remote, is_current, &update.removed) {
             return Ok(outcome);
         }
 
@@ -267,7 +269,7 @@ impl EventPush<'_> {
     }
 
     /// Returns the outcome if an update would change nothing. Each push alerts the server's users, so none is sent.
-    fn decide_whether_to_skip_update(
+    fn outcome_if_update_is_redundant(
         &self,
         remote: &RemoteCopy,
         is_current: bool,
@@ -277,8 +279,9 @@ impl EventPush<'_> {
             return is_current.then(|| UpdateAttempt::Finished(SyncEntry::new(self.version, SyncOutcome::Pushed, "")));
         }
 
-        let is_backing_off =
-            self.previous.is_some_and(|entry| entry.version == self.version && retraction::is_backing_off(entry));
+        let is_backing_off = self
+            .previous
+            .is_some_and(|entry| entry.version == self.version && retraction::should_postpone_deletion_retry(entry));
         if !is_current && !is_backing_off {
             return None;
         }

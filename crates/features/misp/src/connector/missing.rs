@@ -25,7 +25,7 @@ const CHECKS_MAX: usize = 1_000;
 /// One run withdraws at most 1 % of the server's events, clamped to this range.
 const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
-pub(super) fn record_unlisted(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
+pub(super) fn record_unlisted_events(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
     let missing = state
         .entries()
@@ -55,7 +55,7 @@ pub(super) async fn check_and_withdraw_unlisted(
     // that to an operator.
     let listed =
         state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_published_and_listed()).count();
-    let is_mass_loss = is_mass_loss(gone.len(), listed, waiting);
+    let is_mass_loss = have_too_many_events_vanished(gone.len(), listed, waiting);
     if is_mass_loss {
         let server = &connector.config.name;
         let events = gone.len();
@@ -125,7 +125,7 @@ async fn classify_unlisted_event(
 
 /// Whether so many events vanished that lost access, or a restored or emptied server, is likelier than deletion. `listed` counts
 /// the remaining events, and `waiting` those that vanished earlier.
-fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
+fn have_too_many_events_vanished(gone: usize, listed: usize, waiting: usize) -> bool {
     let allowed = (listed / 100).clamp(*WITHDRAWALS_MAX.start(), *WITHDRAWALS_MAX.end());
     // The last case is the remainder of a loss that took several runs to check.
     gone > allowed || (gone > 1 && listed == 0) || (gone > 0 && waiting >= CHECKS_MAX)
@@ -169,7 +169,7 @@ async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, e
 
 /// Cancels the delayed publishes that contain nothing but `event`.
 fn cancel_holds_of_event(publisher: &Publisher, event: ObjectUuid) -> Result<(), ServiceError> {
-    for (number, held) in publisher.list_held()? {
+    for (number, held) in publisher.list_held_publishes()? {
         if held.objects.iter().all(|(uuid, _)| *uuid == event) {
             publisher.cancel_held_publish(number)?;
         }
@@ -231,7 +231,7 @@ impl MispConnector {
             // `may_return` lets the event be shared again if the server republishes it.
             state.record_outcomes(vec![(uuid, SyncEntry { may_return: true, ..entry.into_withdrawn() })])?;
             // Keep it out of the next run's report.
-            state.take_changed();
+            state.take_changed_outcomes();
         }
         Ok(report)
     }
@@ -273,10 +273,10 @@ mod tests {
     #[test]
     fn a_mass_loss_is_told_from_ordinary_deletions() {
         for (gone, listed, waiting) in [(0, 0, 5_000), (1, 0, 0), (10, 1, 50), (50, 5_000, 0), (100, 500_000, 0)] {
-            assert!(!is_mass_loss(gone, listed, waiting), "{gone} of {listed}");
+            assert!(!have_too_many_events_vanished(gone, listed, waiting), "{gone} of {listed}");
         }
         for (gone, listed, waiting) in [(2, 0, 0), (11, 500, 0), (51, 5_000, 0), (101, 500_000, 0), (1, 9, 1_000)] {
-            assert!(is_mass_loss(gone, listed, waiting), "{gone} of {listed}");
+            assert!(have_too_many_events_vanished(gone, listed, waiting), "{gone} of {listed}");
         }
     }
 }

@@ -45,7 +45,7 @@ pub(super) async fn pull_and_share_proposals(
     let earliest_retry = now.saturating_sub(FIRST_RUN_S);
     for (event, proposals) in by_event {
         let outcome = state.get(&event).map(|entry| entry.outcome);
-        if let Some(resume_at) = import_or_defer(connector, outcome, event, proposals, cursor).await? {
+        if let Some(resume_at) = import_or_defer_proposals(connector, outcome, event, proposals, cursor).await? {
             cursor = cursor.min(resume_at.max(earliest_retry));
         }
     }
@@ -55,7 +55,7 @@ pub(super) async fn pull_and_share_proposals(
 }
 
 /// Imports the proposals on one event. If the event is not published yet, returns a time before them to resume at.
-async fn import_or_defer(
+async fn import_or_defer_proposals(
     connector: &MispConnector,
     outcome: Option<SyncOutcome>,
     event: ObjectUuid,
@@ -130,7 +130,7 @@ fn group_local_proposals_by_event(
 }
 
 /// The proposals that the server lacks, or still has open although they are closed, in the format of `events/pushProposals`.
-pub(super) async fn prepare_unsynced_for_push(
+pub(super) async fn prepare_unsynced_proposals_for_push(
     server: &MispServerClient,
     event: &ObjectUuid,
     proposals: Vec<Annotation>,
@@ -140,7 +140,7 @@ pub(super) async fn prepare_unsynced_for_push(
     }
 
     let remote = server.fetch_proposals(&super::server::format_remote_uuid(event)).await?;
-    let mut missing = find_unsynced(proposals, &remote);
+    let mut missing = select_unsynced_proposals(proposals, &remote);
     if !missing.is_empty() {
         // MISP stores these ids unchanged and cannot resolve an organisation by name.
         let (organisation, _) = server.fetch_own_organisation().await?;
@@ -152,7 +152,7 @@ pub(super) async fn prepare_unsynced_for_push(
 }
 
 /// Keeps the open proposals that `remote` lacks, and the closed ones that are still open there.
-fn find_unsynced(proposals: Vec<Annotation>, remote: &[Fields]) -> Vec<Fields> {
+fn select_unsynced_proposals(proposals: Vec<Annotation>, remote: &[Fields]) -> Vec<Fields> {
     // Servers store some values in lower case.
     let identity =
         |proposal: &Fields| ["uuid", "type", "value"].map(|key| field_to_string(proposal, key).to_lowercase());

@@ -12,7 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 use data_encoding::HEXLOWER;
 
 use super::event_pull::{
-    OutcomeWithReason, derive_owner_organisation, download_and_publish_event, migrate_owner_and_decide_skip,
+    OutcomeWithReason, derive_owner_organisation, download_and_publish_event, migrate_owner_and_precheck_pull,
 };
 use super::failures::{FailureCounter, StageErrors};
 use super::server::RemoteIndexEntry;
@@ -128,7 +128,7 @@ async fn queue_new_and_changed_events(
     restore_pushed_uuids(&mut index.events, state);
 
     let local_creators = source.fetch_local_creators(&connector.config).await?;
-    record_index(connector, &index.events, local_creators.as_ref(), state)?;
+    update_sync_state_from_index(connector, &index.events, local_creators.as_ref(), state)?;
 
     // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
     let etag = if state.left_out == 0 { index.etag } else { None };
@@ -138,7 +138,7 @@ async fn queue_new_and_changed_events(
 
 /// Queues the `listed` events of `creators` that are new or changed. For a server, also records which events have
 /// vanished, and when each was last sighted.
-fn record_index(
+fn update_sync_state_from_index(
     connector: &MispConnector,
     listed: &[RemoteIndexEntry],
     creators: Option<&BTreeSet<ObjectUuid>>,
@@ -148,7 +148,7 @@ fn record_index(
     state.left_out = state.record_outcomes(build_entries_for_new_versions(listed, creators, state))?;
 
     if connector.config.kind == MispSourceKind::Server {
-        missing::record_unlisted(state, listed)?;
+        missing::record_unlisted_events(state, listed)?;
         sightings::record_last_sighting_times(state, listed)?;
     }
     Ok(())
@@ -201,7 +201,7 @@ fn requeue_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Re
         return Ok(());
     }
 
-    let holds = connector.publisher.list_held().map_err(|error| ConnectorError::Paused(error.to_string()))?;
+    let holds = connector.publisher.list_held_publishes().map_err(|error| ConnectorError::Paused(error.to_string()))?;
     for (number, held) in holds.into_iter().filter(|(_, held)| held.refused.is_some()) {
         let &[(event, version)] = held.objects.as_slice() else { continue };
         let Some(entry) = on_hold.get(&event) else { continue };
@@ -215,7 +215,7 @@ fn requeue_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Re
 
 fn record_ended_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
     for (event, entry) in state.list_entries_with_outcome(&[SyncOutcome::OnHold]) {
-        if matches!(migrate_owner_and_decide_skip(connector, &event, &entry)?, Some((SyncOutcome::Unchanged, _))) {
+        if matches!(migrate_owner_and_precheck_pull(connector, &event, &entry)?, Some((SyncOutcome::Unchanged, _))) {
             state.record_outcomes(vec![(event, SyncEntry { outcome: SyncOutcome::Published, ..entry })])?;
         }
     }

@@ -7,7 +7,7 @@ use cresset_interop::misp::server::in_seconds;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::backlog::PushCandidates;
-use super::event_push::{VisibleEvent, push_all};
+use super::event_push::{VisibleEvent, push_events_and_record_outcomes};
 use super::failures::{FailureCounter, StageErrors};
 use super::server::{MispServerCapabilities, MispServerClient};
 use super::{
@@ -32,7 +32,7 @@ pub(super) async fn push_to_server(
     if connector.config.kind == MispSourceKind::Feed {
         return Err(ConnectorError::NoServer);
     }
-    if !is_full_push && !state.entries().any(|(_, entry)| entry.may_be_stored()) {
+    if !is_full_push && !state.entries().any(|(_, entry)| entry.may_have_reached_server()) {
         return Ok(());
     }
     // If nothing has changed, the server is not contacted.
@@ -102,7 +102,7 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
     let mut stages = StageErrors::default();
     stages.defer_error_unless_throttled(retraction::retract_events(connector, &server, state, retractions).await)?;
     stages.defer_error_unless_throttled(
-        push_all(connector, &server, state, updates, &mut FailureCounter::default()).await,
+        push_events_and_record_outcomes(connector, &server, state, updates, &mut FailureCounter::default()).await,
     )?;
     stages.defer_error_unless_throttled(offer_and_push_events(connector, &server, state, &offers).await)?;
     if is_full_push && capabilities.can_push_sightings {
@@ -140,7 +140,7 @@ async fn offer_and_push_events(
             .into_iter()
             .map(|(event, fingerprint)| (event, SyncEntry::new(fingerprint.version, SyncOutcome::Known, "")));
         state.record_outcomes(known.collect())?;
-        push_all(connector, server, state, wanted, &mut failures).await?;
+        push_events_and_record_outcomes(connector, server, state, wanted, &mut failures).await?;
     }
     Ok(())
 }

@@ -41,12 +41,12 @@ pub(super) async fn select_and_record_retractions(
         Ok(retractions)
     });
     let retractions = lookup.await?;
-    record_pending(state, &retractions)?;
+    record_pending_retractions(state, &retractions)?;
     Ok(retractions)
 }
 
 /// Records retractions before the server is contacted, so that `status` shows them while it is down.
-fn record_pending(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailability)]) -> Result<()> {
+fn record_pending_retractions(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailability)]) -> Result<()> {
     let mut entries = Vec::new();
     for (event, _) in retractions {
         if let Some(entry) = state.get(event)
@@ -131,7 +131,7 @@ async fn empty_or_delete_event(
 
     // Each attempt alerts the server's users, so after repeated failures we try ever less often. In between, only
     // report what is left.
-    if is_backing_off(previous) {
+    if should_postpone_deletion_retry(previous) {
         return Ok(build_final_retraction_entry(&remote, known, previous));
     }
 
@@ -216,7 +216,7 @@ fn is_fully_retracted(remote: &RemoteCopy, must_remove: &impl Fn(&ObjectUuid) ->
 }
 
 /// Whether to skip resending a deletion. Each attempt alerts the server's users, so it is repeated after 1, 2, 4, 8... rounds.
-pub(super) fn is_backing_off(before: &SyncEntry) -> bool {
+pub(super) fn should_postpone_deletion_retry(before: &SyncEntry) -> bool {
     before.outcome == SyncOutcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
 }
 

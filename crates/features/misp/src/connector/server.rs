@@ -215,7 +215,7 @@ impl MispServerClient {
     }
 
     /// Pushes clusters, analyst data, or the proposals or sightings of an event.
-    pub(super) async fn push_related_data(
+    pub(super) async fn post_json_to_route(
         &self,
         what: &'static str,
         event: Option<&ObjectUuid>,

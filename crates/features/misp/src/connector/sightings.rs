@@ -82,7 +82,7 @@ async fn push_event_sightings(
         }
 
         let count = missing.len();
-        let response = server.push_related_data("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
+        let response = server.post_json_to_route("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
         if let Some(reason) = server.extract_permanent_refusal(response).await? {
             tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
             return Ok(pushed);
@@ -124,7 +124,7 @@ pub(super) fn record_last_sighting_times(state: &mut SyncState, listed: &[Remote
 /// Imports the server's sightings, as if it had pushed them.
 pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
-    let due = list_events_to_pull(state);
+    let due = list_events_with_unpulled_sightings(state);
     if due.is_empty() {
         return Ok(());
     }
@@ -148,7 +148,7 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
 }
 
 /// Lists the events for which the server's index shows another time of the last sighting than at the last pull.
-fn list_events_to_pull(state: &SyncState) -> Vec<(ObjectUuid, SyncProgress)> {
+fn list_events_with_unpulled_sightings(state: &SyncState) -> Vec<(ObjectUuid, SyncProgress)> {
     let mut due = Vec::new();
     for (event, entry) in state.entries() {
         let progress = entry.progress();

@@ -117,13 +117,13 @@ impl SyncEntry {
     }
 
     /// Whether the server may have stored any version from this hub. MISP can store an event and still answer with an error.
-    pub(super) fn may_be_stored(&self) -> bool {
+    pub(super) fn may_have_reached_server(&self) -> bool {
         self.progress().was_pushed || self.outcome == SyncOutcome::Declined
     }
 
     /// Whether the server may still have the event from this hub.
     pub(super) fn is_retractable(&self) -> bool {
-        self.may_be_stored() && self.outcome.was_offered() && self.outcome != SyncOutcome::Retracted
+        self.may_have_reached_server() && self.outcome.was_offered() && self.outcome != SyncOutcome::Retracted
     }
 
     pub(super) fn into_withdrawn(self) -> Self {
@@ -305,7 +305,7 @@ impl SyncState {
     }
 
     /// The new outcomes since the last call.
-    pub(super) fn take_changed(&mut self) -> Vec<EventOutcome> {
+    pub(super) fn take_changed_outcomes(&mut self) -> Vec<EventOutcome> {
         let changed = std::mem::take(&mut self.changed);
         changed.iter().filter_map(|event| Some(build_event_outcome(event, self.get(event)?))).collect()
     }
@@ -412,7 +412,7 @@ mod tests {
             .record_outcomes(vec![(one, entry(SyncOutcome::Refused, &long)), (two, entry(SyncOutcome::Waiting, ""))])
             .unwrap();
         state.set_cursor(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
-        assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
+        assert_eq!((state.take_changed_outcomes().len(), state.take_changed_outcomes().len()), (2, 0));
 
         let again = open(&storage, "national");
         assert_eq!(

@@ -155,8 +155,8 @@ impl UpdateBuilder<'_> {
 
             if let Some(Value::Object(member)) = member {
                 matched += 1;
-                differs |= self.reconcile_member(list, member, remote, inherited);
-            } else if let Some(deletion) = self.retract_absent_member(list, uuid, remote) {
+                differs |= self.reconcile_and_raise_timestamp(list, member, remote, inherited);
+            } else if let Some(deletion) = self.retract_server_only_element(list, uuid, remote) {
                 // It came from us, and we no longer send it.
                 members.push(deletion.into());
                 differs = true;
@@ -169,7 +169,7 @@ impl UpdateBuilder<'_> {
     }
 
     /// Handles an element that only the server has. Returns its deletion if it came from this hub and has content.
-    fn retract_absent_member(&mut self, list: &str, uuid: ObjectUuid, remote: &RemoteCopy) -> Option<Fields> {
+    fn retract_server_only_element(&mut self, list: &str, uuid: ObjectUuid, remote: &RemoteCopy) -> Option<Fields> {
         // Retract even if the element is already deleted on the server, because a soft delete keeps the value.
         let must_remove = |element: &ObjectUuid| self.must_remove(element);
         if must_remove(&uuid) && has_content(remote, &must_remove) {
@@ -186,7 +186,7 @@ impl UpdateBuilder<'_> {
     }
 
     /// Gives a member that both sides have a later timestamp if it has changed. Returns whether it has.
-    fn reconcile_member(
+    fn reconcile_and_raise_timestamp(
         &mut self,
         list: &str,
         member: &mut Fields,

@@ -53,8 +53,8 @@ impl MissingOnServer {
             }
         }
 
-        self.add_absent_elements(&pushed.references, &remote.references);
-        self.add_absent_elements(&pushed.notes, &remote.notes);
+        self.record_elements_missing_remotely(&pushed.references, &remote.references);
+        self.record_elements_missing_remotely(&pushed.notes, &remote.notes);
 
         for list in DELETABLE {
             self.record_missing_in_list(list, pushed, remote);
@@ -79,7 +79,7 @@ impl MissingOnServer {
     }
 
     /// Records the undeleted elements of `pushed` whose UUID is not in `remote`.
-    fn add_absent_elements(&mut self, pushed: &[RemoteCopy], remote: &[RemoteCopy]) {
+    fn record_elements_missing_remotely(&mut self, pushed: &[RemoteCopy], remote: &[RemoteCopy]) {
         let stored: HashSet<_> = remote.iter().map(|element| element.uuid).collect();
         for element in pushed {
             if !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid) {

@@ -165,7 +165,7 @@ impl Contribution {
     }
 
     /// The queue numbers of the draft's chunks and index.
-    pub(super) fn part_numbers(&self) -> BTreeSet<QueueNumber> {
+    pub(super) fn chunk_and_index_numbers(&self) -> BTreeSet<QueueNumber> {
         let Some(layout) = &self.layout else { return BTreeSet::new() };
         layout.chunks.iter().map(|(_, number)| *number).chain(layout.index).map(QueueNumber).collect()
     }

@@ -41,11 +41,11 @@ impl Contributions {
             return self.queue.save(contribution, NewDocument { head: document, chunks: Vec::new(), index: None });
         };
         drop(document);
-        self.save_head(contribution, DraftLayout::default(), head, chunks)
+        self.save_draft_header_and_chunks(contribution, DraftLayout::default(), head, chunks)
     }
 
     /// Saves a head with new chunks, and keeps the chunks of `layout`.
-    pub(super) fn save_head(
+    pub(super) fn save_draft_header_and_chunks(
         &self,
         contribution: Contribution,
         layout: DraftLayout,
@@ -97,10 +97,14 @@ impl Contributions {
 
     /// Whether a draft may have a term from each group.
     pub(crate) fn may_match(&self, entry: &ContributionEntry, groups: &[Vec<SearchTerm>]) -> Result<bool, StoreError> {
-        entry.contribution.layout.as_ref().map_or(Ok(true), |layout| self.may_match_layout(entry, layout, groups))
+        entry
+            .contribution
+            .layout
+            .as_ref()
+            .map_or(Ok(true), |layout| self.chunked_draft_may_match(entry, layout, groups))
     }
 
-    pub(super) fn may_match_layout(
+    pub(super) fn chunked_draft_may_match(
         &self,
         entry: &ContributionEntry,
         layout: &DraftLayout,
@@ -119,7 +123,7 @@ impl Contributions {
     /// Loads just enough of a draft (a saved, unpublished MISP event) to answer a search: at least the elements
     /// that have any of the `terms`. Looking up one address then does not parse a huge event. Returns `None` if
     /// this shortcut does not work, and the draft must be read whole.
-    pub(crate) fn load_part(
+    pub(crate) fn load_draft_subset_for_terms(
         &self,
         entry: &ContributionEntry,
         terms: &[SearchTerm],
@@ -135,11 +139,11 @@ impl Contributions {
         let Some(positions) = self.find_positions(entry, terms)? else { return Ok(None) };
         let Some(mut head) = self.queue.load_decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
         let Some(elements) = self.load_elements(layout, take(&mut head.recent), &positions)? else { return Ok(None) };
-        self.assemble_part(entry, layout, &head, &elements, terms)
+        self.assemble_draft_subset(entry, layout, &head, &elements, terms)
     }
 
     /// Builds a part from a draft's own `elements`, and those of its base that have any of the `terms`.
-    fn assemble_part(
+    fn assemble_draft_subset(
         &self,
         entry: &ContributionEntry,
         layout: &DraftLayout,
@@ -161,7 +165,7 @@ impl Contributions {
 
         // Join the pieces into a small event, and derive its sharing restrictions.
         Ok(assemble_document(head, base, elements, &[])
-            .and_then(|document| self.compute_part_markings(head, &document)))
+            .and_then(|document| self.parse_and_mark_draft_subset(head, &document)))
     }
 
     /// Loads a draft's elements at `positions`. Returns `None` if a chunk is unreadable.
@@ -186,7 +190,7 @@ impl Contributions {
     }
 
     /// Marks the document of a part. `None` if the result could differ from marking the whole draft.
-    pub(super) fn compute_part_markings(&self, head: &DraftHead, document: &[u8]) -> Option<DraftPart> {
+    pub(super) fn parse_and_mark_draft_subset(&self, head: &DraftHead, document: &[u8]) -> Option<DraftPart> {
         let whole: DraftProfile = minicbor::decode(&head.profile).ok()?;
         let view = self.publisher.parse_draft_view(document).ok()?;
         let profile = whole.merge_part(self.publisher.build_draft_profile(view.units())?)?;

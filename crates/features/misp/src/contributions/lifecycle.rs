@@ -50,7 +50,7 @@ impl Contributions {
     /// Updates an entry whose delayed publish has since been sent or cancelled. Returns `None` if the entry no longer exists.
     pub fn refresh_hold_status(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Contribution { event, version, ref state, .. } = entry.contribution;
-        let Some(awaited) = find_awaited_version(&entry.contribution) else { return Ok(Some(entry)) };
+        let Some(awaited) = find_possibly_published_version(&entry.contribution) else { return Ok(Some(entry)) };
 
         let versions = self.publisher.list_known_versions(&event)?;
         if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
@@ -69,10 +69,7 @@ impl Contributions {
 
     /// Like [`Self::refresh_hold_status`], but also handles a document lost in a restore (document keys are not
     /// backed up). The entry falls back to the published version, or is removed if there is none.
-    pub(crate) fn reconcile_hold_and_lost_document(
-        &self,
-        entry: ContributionEntry,
-    ) -> Result<Option<ContributionEntry>> {
+    pub(crate) fn refresh_and_repair_entry(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Some(entry) = self.refresh_hold_status(entry)? else { return Ok(None) };
         if entry.contribution.state == ContributionStatus::Published || self.queue.load_document(&entry)?.is_some() {
             return Ok(Some(entry));
@@ -144,7 +141,7 @@ impl Contributions {
     }
 
     /// Like [`Self::load_published`], but only if the entry's own organisation published the event.
-    pub(crate) fn load_own_published(
+    pub(crate) fn load_own_published_document(
         &self,
         entry: &ContributionEntry,
     ) -> Result<Option<PublishedDocument<PackedEvent>>, StoreError> {
@@ -175,12 +172,12 @@ impl Contributions {
     }
 
     fn list_holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
-        self.publisher.list_held().map_err(|error| ContributionError::Hold(error.to_string()))
+        self.publisher.list_held_publishes().map_err(|error| ContributionError::Hold(error.to_string()))
     }
 }
 
 /// Finds the version that may have been published since a contribution was last recorded.
-fn find_awaited_version(contribution: &Contribution) -> Option<ObjectVersion> {
+fn find_possibly_published_version(contribution: &Contribution) -> Option<ObjectVersion> {
     match contribution.state {
         ContributionStatus::Published => None,
         ContributionStatus::OnHold => Some(contribution.version),

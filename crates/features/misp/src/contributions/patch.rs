@@ -44,7 +44,7 @@ impl Contributions {
         version: ObjectVersion,
     ) -> Result<Option<DraftPatch>> {
         let Some((layout, mut head)) = self.load_patch_target(entry)? else { return Ok(None) };
-        if self.may_conflict(entry, &layout, addition, duplicate)? {
+        if self.may_duplicate_existing_elements(entry, &layout, addition, duplicate)? {
             return Ok(None);
         }
 
@@ -58,11 +58,11 @@ impl Contributions {
         }
 
         head.version = Some(version);
-        Ok(self.mark_and_append_elements(layout, head, base, addition))
+        Ok(self.build_patch_appending_elements(layout, head, base, addition))
     }
 
     /// Returns whether the event may already have one of the new UUIDs, or a term from each group of `duplicate`.
-    fn may_conflict(
+    fn may_duplicate_existing_elements(
         &self,
         entry: &ContributionEntry,
         layout: &DraftLayout,
@@ -70,12 +70,12 @@ impl Contributions {
         duplicate: Option<&[Vec<SearchTerm>]>,
     ) -> Result<bool> {
         let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
-        if self.may_match_layout(entry, layout, &[uuids])? {
+        if self.chunked_draft_may_match(entry, layout, &[uuids])? {
             return Ok(true);
         }
 
         let Some(groups) = duplicate else { return Ok(false) };
-        Ok(self.may_match_layout(entry, layout, groups)?)
+        Ok(self.chunked_draft_may_match(entry, layout, groups)?)
     }
 
     /// Saves a patch. `contribution` has the size of the draft before it.
@@ -85,7 +85,7 @@ impl Contributions {
         patch: DraftPatch,
     ) -> Result<(ContributionEntry, DraftPart)> {
         contribution.bytes += patch.added_bytes;
-        Ok((self.save_head(contribution, patch.layout, patch.head, patch.chunks)?, patch.part))
+        Ok((self.save_draft_header_and_chunks(contribution, patch.layout, patch.head, patch.chunks)?, patch.part))
     }
 
     /// The entry's draft, or an empty one on top of its published version.
@@ -110,7 +110,7 @@ impl Contributions {
     /// their markings (sharing restrictions), and records them in `head`, the draft's summary and index. `base`
     /// comes from the published version that the draft extends, if any. Nothing is saved yet. Returns `None` if the
     /// whole event is needed after all.
-    fn mark_and_append_elements(
+    fn build_patch_appending_elements(
         &self,
         layout: DraftLayout,
         mut head: DraftHead,
@@ -123,7 +123,7 @@ impl Contributions {
         let new_members = Vec::from_iter(change.members.iter().map(|member| (member.list, member.text)));
         let assembled = assemble_document(&head, base, &[], &new_members)?;
         let document = intake::normalise(assembled, None).ok()?.document;
-        let part = self.compute_part_markings(&head, &document)?;
+        let part = self.parse_and_mark_draft_subset(&head, &document)?;
 
         // Store the new elements as they were normalised, not as they were sent.
         let uuids: HashSet<ObjectUuid> = addition.uuids.iter().copied().collect();

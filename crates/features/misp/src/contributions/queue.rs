@@ -119,7 +119,8 @@ impl ContributionQueue {
             let entry = self.write_parts_and_entry(contribution, document)?;
             if let Some(before) = index.insert(index_key(&entry.contribution), entry.clone()) {
                 // A crash before this removal leaves both entries; the newer one is used when loading.
-                let unused = &before.contribution.part_numbers() - &entry.contribution.part_numbers();
+                let unused =
+                    &before.contribution.chunk_and_index_numbers() - &entry.contribution.chunk_and_index_numbers();
                 self.destroy_records(unused.into_iter().chain([before.number]))?;
             }
             Ok(entry)
@@ -173,7 +174,7 @@ impl ContributionQueue {
     /// Destroys an entry with its document.
     pub(crate) fn remove_if_unchanged(&self, copy: &ContributionEntry) -> Result<Option<ContributionEntry>> {
         self.update_if_unchanged(copy, |index| {
-            self.destroy_records(copy.contribution.part_numbers().into_iter().chain([copy.number]))?;
+            self.destroy_records(copy.contribution.chunk_and_index_numbers().into_iter().chain([copy.number]))?;
             index.remove(&index_key(&copy.contribution));
             Ok(None)
         })
@@ -250,13 +251,13 @@ impl ContributionQueue {
             }
         }
 
-        self.destroy_unreferenced(outdated, &index);
+        self.destroy_unreferenced_records(outdated, &index);
         Ok(index)
     }
 
     /// Destroys the `outdated` records to which no entry of `index` refers.
-    fn destroy_unreferenced(&self, mut outdated: BTreeSet<QueueNumber>, index: &ContributionIndex) {
-        for part in index.values().flat_map(|entry| entry.contribution.part_numbers()) {
+    fn destroy_unreferenced_records(&self, mut outdated: BTreeSet<QueueNumber>, index: &ContributionIndex) {
+        for part in index.values().flat_map(|entry| entry.contribution.chunk_and_index_numbers()) {
             outdated.remove(&part);
         }
 
@@ -299,7 +300,7 @@ impl ContributionQueue {
             Some(previous) => {
                 self.stored.replace_entry_and_destroy_document(previous.number, &bytes)?;
                 self.terms.invalidate(&previous.number.0);
-                self.destroy_records(previous.contribution.part_numbers())?;
+                self.destroy_records(previous.contribution.chunk_and_index_numbers())?;
                 previous.number
             }
             None => self.stored.push_entry(&bytes)?,

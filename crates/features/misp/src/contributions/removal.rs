@@ -36,7 +36,10 @@ impl Contributions {
     }
 
     /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
-    pub(crate) fn discard_copies(&self, removal: &RemovedVersion) -> Result<Vec<ContributionEntry>, ServiceError> {
+    pub(crate) fn discard_drafts_of_removed_version(
+        &self,
+        removal: &RemovedVersion,
+    ) -> Result<Vec<ContributionEntry>, ServiceError> {
         let is_copy = |ContributionEntry { contribution: one, .. }: &ContributionEntry| {
             // A draft saved after the live version arrived is based on the live version.
             let is_older = removal.live_since.is_none_or(|live| one.since <= live);
@@ -49,7 +52,7 @@ impl Contributions {
                 None => one.version <= removal.version,
             }
         };
-        self.discard_where(&removal.uuid, is_copy)
+        self.discard_matching_drafts(&removal.uuid, is_copy)
     }
 
     /// Gives an entry another document and a new number, unless it has changed meanwhile.
@@ -64,7 +67,7 @@ impl Contributions {
         Ok(())
     }
 
-    pub(crate) fn discard_where(
+    pub(crate) fn discard_matching_drafts(
         &self,
         event: &ObjectUuid,
         is_chosen: impl Fn(&ContributionEntry) -> bool,

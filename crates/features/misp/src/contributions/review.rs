@@ -100,7 +100,7 @@ impl Contributions {
     }
 
     /// Like [`Self::publish`], but follows a saved release plan exactly and uses that plan's approvals.
-    pub async fn publish_planned(
+    pub async fn publish_submission_with_plan(
         self: &Arc<Self>,
         operator: Option<u32>,
         id: u64,

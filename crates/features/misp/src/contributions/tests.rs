@@ -110,7 +110,11 @@ async fn additions_keep_the_stored_chunks_and_searches_read_only_their_matches()
     hub.contributions.queue.drop_cached_index();
     assert_eq!((hub.layout().chunks[0], hub.layout().chunks.len(), hub.rows()), (first, 2, 4));
     for number in [0, SIZE, 2 * SIZE - 1] {
-        let part = hub.contributions.load_part(&hub.entry(), &[SearchTerm::Exact(value(number))]).unwrap().unwrap();
+        let part = hub
+            .contributions
+            .load_draft_subset_for_terms(&hub.entry(), &[SearchTerm::Exact(value(number))])
+            .unwrap()
+            .unwrap();
         assert_eq!(part.view.units().len(), 3, "the event, its tag and one attribute");
         assert_eq!(hub.found(number).await, 1);
     }
@@ -150,7 +154,9 @@ async fn a_draft_of_a_published_event_stores_only_its_additions() {
     let again = hub.hub.post(&hub.author, &unique, "application/json", object.to_string()).await;
     assert_eq!(again.status, StatusCode::FORBIDDEN);
     assert!(hub.layout().base.is_some() && hub.entry().contribution.bytes < 1_000);
-    assert!(hub.contributions.load_part(&hub.entry(), &[SearchTerm::Exact(value(5))]).unwrap().is_some());
+    assert!(
+        hub.contributions.load_draft_subset_for_terms(&hub.entry(), &[SearchTerm::Exact(value(5))]).unwrap().is_some()
+    );
     assert_eq!((hub.found(5).await, hub.found(SIZE).await), (1, 1));
     hub.change("events/publish", json!({})).await;
     hub.assert_values(SIZE + 1).await;
@@ -169,7 +175,7 @@ async fn a_draft_of_a_published_event_stores_only_its_additions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn erasure_destroys_the_chunks_and_index_that_had_the_value() {
     let hub = Hub::with_event(false).await;
-    let parts = hub.entry().contribution.part_numbers();
+    let parts = hub.entry().contribution.chunk_and_index_numbers();
     let subjects = hub.hub.context.subjects.with_gateways(vec![hub.misp.clone()]);
     let rest = RemainderAction::Republish;
     let find = SubjectFindRequest { value: value(3), rest: rest.clone(), from: None };
@@ -208,7 +214,7 @@ async fn a_draft_with_an_unreadable_part_stays_until_it_is_deleted() {
         .context
         .storage
         .contribution_queue()
-        .remove(&[entry.contribution.part_numbers().pop_first().unwrap()])
+        .remove(&[entry.contribution.chunk_and_index_numbers().pop_first().unwrap()])
         .unwrap();
     for route in ["edit", "publish"] {
         let refused = hub.hub.post(&hub.author, &format!("/events/{route}/{EVENT}"), "application/json", "{}").await;

@@ -41,7 +41,7 @@ impl EventReader<'_> {
 
         // Read the annotations through their events, so that those on hidden elements stay hidden.
         for name in events.into_iter().map(EventName::Uuid) {
-            let Some(event) = self.open_in_scope(listing, name)? else { continue };
+            let Some(event) = self.open_event_in_listing_scope(listing, name)? else { continue };
             for annotation in self.load_annotations(listing, &event)? {
                 if is_wanted(annotation.own.kind, &annotation.own.uuid) && visit(annotation).is_break() {
                     return Ok(());
@@ -52,7 +52,7 @@ impl EventReader<'_> {
     }
 
     /// Opens an event's published version, or its draft if there is one and `listing` includes drafts.
-    fn open_in_scope(&self, listing: ListingScope, name: EventName) -> Result<Option<EventView>> {
+    fn open_event_in_listing_scope(&self, listing: ListingScope, name: EventName) -> Result<Option<EventView>> {
         if listing == ListingScope::Published {
             return Ok(self.open_published(name)?);
         }

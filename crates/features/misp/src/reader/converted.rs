@@ -15,7 +15,7 @@ use super::index::IndexExtract;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView};
 
-pub(super) fn is_converted(handle: &ObjectHandle) -> bool {
+pub(super) fn has_non_misp_format(handle: &ObjectHandle) -> bool {
     handle.media_type().is_some_and(|media_type| media_type != MISP_MEDIA_TYPE)
 }
 
@@ -39,19 +39,19 @@ impl EventReader<'_> {
     pub(super) fn serves_format(&self, handle: &ObjectHandle) -> bool {
         let Some((chosen, media_type)) = self.server_formats.as_ref().zip(handle.media_type()) else { return true };
         let name = self.events.access.formats().get(media_type).map(|format| format.name());
-        !is_converted(handle) || name.is_ok_and(|name| chosen.iter().any(|format| format.name() == name))
+        !has_non_misp_format(handle) || name.is_ok_and(|name| chosen.iter().any(|format| format.name() == name))
     }
 
     /// Whether an object is an event, or is served as one.
     pub(super) fn is_served_as_event(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        Ok(!is_converted(handle) || (self.serves_format(handle) && self.has_indicators(handle)?))
+        Ok(!has_non_misp_format(handle) || (self.serves_format(handle) && self.has_indicators(handle)?))
     }
 
     fn has_indicators(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
         Ok(self.objects.read_extract::<IndexExtract>(handle)?.is_some_and(|entry| !entry.rows.is_empty()))
     }
 
-    pub(super) fn render_converted(&self, authorised: &AuthorisedView) -> Option<EventView> {
+    pub(super) fn render_object_as_misp_event(&self, authorised: &AuthorisedView) -> Option<EventView> {
         let handle = authorised.handle();
         let grant = authorised.grant();
         let convert = if self.server_formats.is_some() { to_misp_for_server } else { to_misp };
@@ -59,7 +59,7 @@ impl EventReader<'_> {
         let event = event.map_err(|error| log_rebuild_error(&handle.object.uuid, error)).ok()??;
         // MISP servers assign their own numeric ids, so register ids only for other clients.
         if self.server_formats.is_none() {
-            self.events.ids.register_event(&self.objects, grant, &event.view);
+            self.events.ids.assign_event_and_element_ids(&self.objects, grant, &event.view);
         }
         self.render_view(handle, grant.is_anonymous(), event.view)
     }

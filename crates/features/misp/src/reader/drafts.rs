@@ -44,12 +44,14 @@ impl EventReader<'_> {
         let entry = match name {
             EventName::Uuid(uuid) => contributions.queue.find(&uuid, &self.account.organisation.uuid)?,
             EventName::Number(number) if first_uuid(number).is_none() => None,
-            EventName::Number(_) => {
-                contributions.queue.list(|one| name.is_of(&one.event) && self.is_own(one))?.into_iter().next()
-            }
+            EventName::Number(_) => contributions
+                .queue
+                .list(|one| name.is_of(&one.event) && self.is_own_contribution_in_scope(one))?
+                .into_iter()
+                .next(),
         };
-        let entry = entry.filter(|entry| self.is_own(&entry.contribution));
-        entry.map_or(Ok(None), |entry| contributions.reconcile_hold_and_lost_document(entry))
+        let entry = entry.filter(|entry| self.is_own_contribution_in_scope(&entry.contribution));
+        entry.map_or(Ok(None), |entry| contributions.refresh_and_repair_entry(entry))
     }
 
     /// All drafts of the account's organisation.
@@ -57,8 +59,8 @@ impl EventReader<'_> {
         let mut drafts = VisibleDrafts::default();
         for entry in self.refresh_and_list_own_drafts(&ALL_OBJECTS)? {
             let Some(line) = self.load_draft_index_entry(&entry)? else { continue };
-            if self.is_draft_displaced(&entry)? {
-                drafts.overtaken.insert(entry.contribution.event, build_overtaken_status(&entry));
+            if self.is_draft_shadowed_by_published(&entry)? {
+                drafts.overtaken.insert(entry.contribution.event, build_displaced_draft_status(&entry));
             } else {
                 drafts.lines.insert(entry.contribution.event, line);
             }
@@ -70,11 +72,15 @@ impl EventReader<'_> {
     pub(crate) fn load_own_source_versions(&self, events: &BTreeSet<ObjectUuid>) -> Result<HashMap<ObjectUuid, u64>> {
         let drafts = self.list_drafts()?.lines;
         let mut own = HashMap::new();
-        for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
+        for entry in self
+            .contributions()
+            .queue
+            .list(|one| self.is_own_contribution_in_scope(one) && events.contains(&one.event))?
+        {
             let Contribution { event, version, source_version, .. } = entry.contribution;
             // The version of a colleague's hidden event is hidden, too.
             let is_visible = drafts.contains_key(&event) || self.is_editing_author(&entry) || self.can_see(&event)?;
-            if is_visible && !self.is_draft_displaced(&entry)? {
+            if is_visible && !self.is_draft_shadowed_by_published(&entry)? {
                 own.insert(event, source_version.unwrap_or(version).0);
             }
         }
@@ -90,7 +96,7 @@ impl EventReader<'_> {
     /// Recreates the record that the account's organisation contributed an event. A restore from backup can lose
     /// that record while the published event survives, and editing needs it. Does nothing unless the event is
     /// visible, owned by this organisation and without a record. Its authors stay unknown.
-    pub(crate) fn restore_contribution(&self, name: EventName) -> Result<()> {
+    pub(crate) fn recreate_missing_contribution_record(&self, name: EventName) -> Result<()> {
         // Clients may name an event by a number, so look up its UUID.
         let EventName::Uuid(event) = self.events.ids.resolve(name)? else { return Ok(()) };
         // Checked before locking too, so that nobody can lock another organisation's event.
@@ -132,7 +138,7 @@ impl EventReader<'_> {
     /// The visible part of a draft. The account that changed it last gets its status even if policy hides all of it.
     pub(crate) fn open_draft(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
         if let Some(terms) = &self.element_filter
-            && let Some(part) = self.contributions().load_part(entry, terms)?
+            && let Some(part) = self.contributions().load_draft_subset_for_terms(entry, terms)?
         {
             return self.open_draft_part(entry, part);
         }
@@ -159,7 +165,7 @@ impl EventReader<'_> {
         let authorised =
             self.with_author_access_to_draft(entry).objects.open_draft_part(&handle, &part.profile, part.view)?;
         let event = authorised.and_then(|authorised| {
-            self.events.ids.register_part(authorised.view());
+            self.events.ids.assign_ids_to_partial_view(authorised.view());
             self.render_authorised_view(authorised)
         });
         Ok(self.attach_status_or_use_placeholder(entry, event))
@@ -202,12 +208,14 @@ impl EventReader<'_> {
         };
 
         let draft = self.open_draft(&entry)?;
-        if draft.is_some() && !self.is_draft_displaced(&entry)? {
+        if draft.is_some() && !self.is_draft_shadowed_by_published(&entry)? {
             return Ok(draft);
         }
         // A hidden draft does not hide the published version.
         Ok(match (self.open_published(EventName::Uuid(entry.contribution.event))?, draft) {
-            (Some(event), Some(draft)) => Some(event.with_displaced_draft(&draft, build_overtaken_status(&entry))),
+            (Some(event), Some(draft)) => {
+                Some(event.with_displaced_draft(&draft, build_displaced_draft_status(&entry)))
+            }
             (event, draft) => event.or(draft),
         })
     }
@@ -219,7 +227,7 @@ impl EventReader<'_> {
     }
 
     /// Whether the account saw the whole contribution. Access through a TLP:RED clearance does not count, as it can be revoked.
-    pub(crate) fn has_full_view(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
+    pub(crate) fn can_see_whole_contribution(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
         let grant = match entry.contribution.state {
             ContributionStatus::Published => match self.current_handle(&entry.contribution.event)? {
                 Some(handle) if self.is_author_of_version(entry, &handle) => return Ok(true),
@@ -235,14 +243,14 @@ impl EventReader<'_> {
         Ok(grant.is_some_and(|grant| grant.is_unrestricted()))
     }
 
-    /// Like [`Self::has_full_view`], without reading more than `part`. `None` if the account does not see the event.
-    pub(crate) fn has_full_view_by_part(
+    /// Like [`Self::can_see_whole_contribution`], without reading more than `part`. `None` if the account does not see the event.
+    pub(crate) fn infer_full_access_from_subset(
         &self,
         entry: &ContributionEntry,
         part: &DraftPart,
     ) -> Result<Option<bool>, StoreError> {
         if entry.contribution.state == ContributionStatus::Published || self.is_editing_author(entry) {
-            let saw_all = self.has_full_view(entry)?;
+            let saw_all = self.can_see_whole_contribution(entry)?;
             return Ok((saw_all || self.can_see(&entry.contribution.event)?).then_some(saw_all));
         }
         let grant = self.objects.decide_draft_part_access(&self.draft_handle(entry), &part.profile, &part.view);
@@ -250,7 +258,7 @@ impl EventReader<'_> {
     }
 
     /// Whether the account sees somebody else's event in place of its organisation's draft.
-    pub(crate) fn is_draft_displaced(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
+    pub(crate) fn is_draft_shadowed_by_published(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
         let Contribution { event, state, published, .. } = &entry.contribution;
         // If the organisation has published it, or is about to, the published event is its own.
         let is_unpublished =
@@ -266,7 +274,10 @@ impl EventReader<'_> {
         let contributions = self.contributions();
         let mut open = Vec::new();
         let is_open = |one: &Contribution| one.state != ContributionStatus::Published;
-        for entry in contributions.queue.list(|one| is_open(one) && range.contains(&one.event) && self.is_own(one))? {
+        for entry in contributions
+            .queue
+            .list(|one| is_open(one) && range.contains(&one.event) && self.is_own_contribution_in_scope(one))?
+        {
             open.extend(contributions.refresh_hold_status(entry)?.filter(|entry| is_open(&entry.contribution)));
         }
         open.sort_by_key(|entry| entry.number);
@@ -278,8 +289,11 @@ impl EventReader<'_> {
         let make = |authorised: AuthorisedView| {
             Some(DraftIndexEntry(self.register_ids_and_render(authorised)?.to_index_entry()?.pack()))
         };
-        let line =
-            self.with_author_access_to_draft(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
+        let line = self.with_author_access_to_draft(entry).objects.get_or_compute_draft_memo(
+            &self.draft_handle(entry),
+            load,
+            make,
+        )?;
         Ok(match line.and_then(|line| line.0.unpack()) {
             Some(line) => Some(line.to_draft(entry.contribution.status_json())),
             None => self.build_hidden_draft_placeholder(entry).as_ref().map(IndexEntry::from),
@@ -313,8 +327,8 @@ impl EventReader<'_> {
             && self.is_editing_author(entry)
     }
 
-    fn is_own(&self, contribution: &Contribution) -> bool {
-        contribution.organisation == self.account.organisation.uuid && self.is_in_scope(&contribution.event)
+    fn is_own_contribution_in_scope(&self, contribution: &Contribution) -> bool {
+        contribution.organisation == self.account.organisation.uuid && self.handles_kind_of_event(&contribution.event)
     }
 
     fn build_hidden_draft_placeholder(&self, entry: &ContributionEntry) -> Option<ServedEvent> {
@@ -324,6 +338,6 @@ impl EventReader<'_> {
     }
 }
 
-fn build_overtaken_status(entry: &ContributionEntry) -> Value {
+fn build_displaced_draft_status(entry: &ContributionEntry) -> Value {
     json!({ "state": "overtaken", "since": entry.contribution.since.0.to_string(), "reason": OVERTAKEN })
 }

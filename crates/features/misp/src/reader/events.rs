@@ -185,7 +185,7 @@ impl<'a> EventReader<'a> {
     }
 
     /// Whether the published version of an event, of any format, shows exercise data.
-    pub(crate) fn shows_exercise(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+    pub(crate) fn event_shows_exercise_data(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         let objects = self.objects.with_all_formats();
         let Some(handle) = objects.current_handle(event)? else { return Ok(false) };
         Ok(objects.resolve_visibility(&handle)?.grant().is_some_and(|grant| grant.shows_exercise()))
@@ -220,11 +220,11 @@ impl<'a> EventReader<'a> {
 
     /// Writes what the account did to the access log.
     pub(crate) fn log_access(&self, action: AccessAction, event: &ObjectUuid) -> Result<(), StoreError> {
-        self.objects.record_access(action, event)
+        self.objects.write_access_log_entry(action, event)
     }
 
     /// Whether the event is of the kind (annotation or ordinary) that this reader handles.
-    pub(super) fn is_in_scope(&self, event: &ObjectUuid) -> bool {
+    pub(super) fn handles_kind_of_event(&self, event: &ObjectUuid) -> bool {
         is_annotation_event(event) == self.reads_annotation_events
     }
 }

@@ -30,7 +30,11 @@ impl EventReader<'_> {
     }
 
     pub(super) fn load_fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
-        let bytes = self.events.pulled_versions.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
+        let bytes = self
+            .events
+            .pulled_versions
+            .get(&fetched_versions_storage_key(&self.account.id, event))?
+            .unwrap_or_default();
         Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
     }
 
@@ -41,7 +45,8 @@ impl EventReader<'_> {
         fetched.push(object.version);
         let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
         let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
-        if let Err(error) = self.events.pulled_versions.set(&fetched_key(&self.account.id, &object.uuid), &bytes)
+        if let Err(error) =
+            self.events.pulled_versions.set(&fetched_versions_storage_key(&self.account.id, &object.uuid), &bytes)
             && !self.events.pulled_versions.is_read_only()
         {
             // A full disk must not stop reads.
@@ -60,7 +65,11 @@ impl MispEventService {
         while let Some((row, _)) = self.pulled_versions.read_range("", &from, 1)?.pop() {
             let id = row.split('/').next().unwrap_or_default();
             if let Some(account) = AccountId::parse(id).and_then(|id| accounts.get(&id)) {
-                names.extend(self.pulled_versions.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
+                names.extend(
+                    self.pulled_versions
+                        .get(&fetched_versions_storage_key(&account.id, event))?
+                        .map(|_| account.name.clone()),
+                );
             }
             // `0` sorts directly after `/`.
             from = format!("{id}0");
@@ -69,6 +78,6 @@ impl MispEventService {
     }
 }
 
-fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
+fn fetched_versions_storage_key(account: &AccountId, event: &ObjectUuid) -> String {
     format!("{account}/{}", event.hyphenated())
 }

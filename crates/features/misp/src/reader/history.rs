@@ -10,7 +10,7 @@ use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use super::converted::is_converted;
+use super::converted::has_non_misp_format;
 use super::timestamps::LastFetch;
 use super::{EventReader, EventView};
 use crate::organisations::host_organisation;
@@ -185,9 +185,10 @@ impl EventReader<'_> {
     fn assign_and_record_timestamps(&self, request: &PullRequest, pulled: &mut PulledEvent) -> Result<(), StoreError> {
         let previous = self.load_previous_fetch(&request.uuid, &request.fetched)?;
         let state = self.compute_served_state(&request.newest, request.grant.as_ref())?;
-        let mut served =
-            LastFetch::compute_next(previous, state, self.now().0, |version| pulled.history.restricts_after(version));
-        if self.has_view_changed(previous, &request.superseded)? {
+        let mut served = LastFetch::compute_next_fetch_timestamps(previous, state, self.now().0, |version| {
+            pulled.history.restricts_after(version)
+        });
+        if self.has_visibility_changed_since_fetch(previous, &request.superseded)? {
             // Other rights turn other elements of the fetched version into deletions, which the server was never sent.
             served.repeated = None;
         }
@@ -210,7 +211,7 @@ impl EventReader<'_> {
             EventName::Uuid(uuid) => Some(self.events.resolve_stored_uuid(&uuid)?),
             EventName::Number(_) => self.open_published(name)?.map(|event| *event.uuid()),
         };
-        Ok(uuid.filter(|uuid| self.is_in_scope(uuid)))
+        Ok(uuid.filter(|uuid| self.handles_kind_of_event(uuid)))
     }
 
     /// The visible part of an event that a connector is about to push. Records which elements it contains.
@@ -298,13 +299,13 @@ impl EventReader<'_> {
         // In an event converted from another format, an attribute's UUID could confirm a guess of its value. So
         // send deletions only for versions that the server really had.
         let was_fetched = fetched.contains(&version);
-        if !was_fetched && is_converted(handle) {
+        if !was_fetched && has_non_misp_format(handle) {
             return Ok(());
         }
 
         // Otherwise, open the old version and add it in the form in which a server gets it.
         let is_feed = self.objects.surface() == ExportSurface::Feed;
-        let earlier = self.open_superseded(handle)?;
+        let earlier = self.open_superseded_version(handle)?;
         let portions =
             earlier.iter().flat_map(|(event, has_groups)| convert_portions_for_server(event, *has_groups, is_feed));
 
@@ -317,7 +318,7 @@ impl EventReader<'_> {
     /// An empty placeholder for an event that is no longer visible to the account, or that it fetched before a withdrawal.
     pub(crate) fn build_tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
         let Some(handle) = self.current_handle(event)? else {
-            let is_held = self.is_in_scope(event) && self.has_fetched(event)?;
+            let is_held = self.handles_kind_of_event(event) && self.has_fetched(event)?;
             let withdrawn = if is_held { self.objects.list_version_handles(event)?.pop() } else { None };
             return Ok(withdrawn
                 .filter(|handle| handle.is_withdrawn)
@@ -366,7 +367,7 @@ impl EventReader<'_> {
 
     /// Whether the account can see a version before this one.
     pub(crate) fn can_see_earlier_version(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
-        if is_converted(newest) {
+        if has_non_misp_format(newest) {
             let fetched = self.load_fetched_versions(&newest.object.uuid)?;
             return Ok(fetched.iter().any(|version| *version < newest.object.version));
         }
@@ -383,7 +384,7 @@ impl EventReader<'_> {
     }
 
     /// The visible part of a superseded version, and whether it comes with sharing groups.
-    fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
+    fn open_superseded_version(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
         Ok(self.objects.open_version_unlogged(handle)?.and_then(|authorised| {
             let has_groups = self.may_see_sharing_groups(handle, authorised.grant());
             Some((self.render_authorised_view(authorised)?, has_groups))

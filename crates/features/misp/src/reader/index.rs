@@ -61,7 +61,7 @@ impl<'a> EventReader<'a> {
         query: &Query,
         mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
-        for handles in self.scan_batches(query) {
+        for handles in self.scan_current_versions_in_batches(query) {
             if self.visit_index_batch::<E>(&handles?, &mut visit)?.is_break() {
                 break;
             }
@@ -70,7 +70,7 @@ impl<'a> EventReader<'a> {
     }
 
     /// [`Self::scan_current_versions`] in batches for [`Self::visit_index_batch`].
-    pub(crate) fn scan_batches(
+    pub(crate) fn scan_current_versions_in_batches(
         &self,
         query: &Query,
     ) -> impl Iterator<Item = Result<Vec<ObjectHandle>, StoreError>> + use<'_, 'a> {

@@ -220,7 +220,7 @@ impl<'a> EventReader<'a> {
             let handle = &self.draft_handle(&entry);
             let listed =
                 ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content: Cell::new(content) };
-            if !self.is_draft_displaced(&entry)? && visit(&listed)?.is_break() {
+            if !self.is_draft_shadowed_by_published(&entry)? && visit(&listed)?.is_break() {
                 break;
             }
         }
@@ -292,7 +292,7 @@ impl<'a> EventReader<'a> {
     /// Finds an event, as an element of itself.
     fn locate_event(&self, listing: ListingScope, name: EventName) -> Result<Option<LocatedElement>> {
         let is_own = match self.find_and_reconcile_own_contribution(name)? {
-            Some(entry) => !self.is_draft_displaced(&entry)?,
+            Some(entry) => !self.is_draft_shadowed_by_published(&entry)?,
             None => false,
         };
         if listing == ListingScope::Own && !is_own {

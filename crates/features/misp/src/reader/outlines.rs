@@ -96,7 +96,7 @@ impl EventReader<'_> {
         // Read the row again under the lock, add this copy, and drop those that are not needed.
         let copies = outlines.load_copy_ids(&row)?.into_iter().chain([copy]);
         let (needed, unused) = copies.partition(|copy| retention.should_keep(copy));
-        self.replace_copies(event, needed, unused)
+        self.save_copy_ids_and_prune(event, needed, unused)
     }
 
     /// Decides which of an event's outlines the account still needs once its server has fetched a copy.
@@ -113,7 +113,7 @@ impl EventReader<'_> {
     }
 
     /// Stores the copies that the account's server may hold, and releases the outlines of the `unused` ones.
-    fn replace_copies(
+    fn save_copy_ids_and_prune(
         &self,
         event: &ObjectUuid,
         needed: BTreeSet<ServedCopyId>,

@@ -13,7 +13,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-use super::converted::is_converted;
+use super::converted::has_non_misp_format;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView, MispEventService};
 use crate::organisations::{host_organisation, member_organisation};
@@ -77,7 +77,9 @@ impl<'a> EventReader<'a> {
     fn open_with_element_filter(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         match &self.element_filter {
             // A conversion draws on the whole object, and the event's own UUID selects all its attributes.
-            Some(terms) if !is_converted(handle) && !terms.contains(&SearchTerm::Element(handle.object.uuid)) => {
+            Some(terms)
+                if !has_non_misp_format(handle) && !terms.contains(&SearchTerm::Element(handle.object.uuid)) =>
+            {
                 self.objects.open_matching(handle, terms)
             }
             _ => self.objects.open(handle),
@@ -85,12 +87,12 @@ impl<'a> EventReader<'a> {
     }
 
     /// The visible attributes that match a [plain](SearchCriteria::is_plain) search. `None` if that takes the event's [content](Self::load_content).
-    pub(crate) fn find_plain_matches(
+    pub(crate) fn find_matching_indicators_without_rendering(
         &self,
         handle: &ObjectHandle,
         criteria: &SearchCriteria,
     ) -> Result<Option<Vec<Indicator>>, StoreError> {
-        if is_converted(handle) || !criteria.is_plain_for(&handle.object.uuid) {
+        if has_non_misp_format(handle) || !criteria.is_plain_for(&handle.object.uuid) {
             return Ok(None);
         }
         Ok(self.objects.open(handle)?.map_or(Some(Vec::new()), |shown| plain_matches(criteria, shown.view())))
@@ -109,9 +111,9 @@ impl<'a> EventReader<'a> {
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         self.objects.find_with_matcher(values, limit, |authorised, matcher| {
             let handle = authorised.handle().clone();
-            let is_served = self.is_in_scope(&handle.object.uuid) && self.is_served_as_event(&handle)?;
+            let is_served = self.handles_kind_of_event(&handle.object.uuid) && self.is_served_as_event(&handle)?;
             let event = match is_served {
-                true if authorised.is_partial() && is_converted(&handle) => self.load_content(&handle)?,
+                true if authorised.is_partial() && has_non_misp_format(&handle) => self.load_content(&handle)?,
                 true => self.register_ids_and_render(authorised),
                 false => None,
             };
@@ -121,7 +123,7 @@ impl<'a> EventReader<'a> {
 
     /// The current version of an event, visible or not.
     pub(crate) fn current_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        if self.is_in_scope(event) { self.objects.current_handle(event) } else { Ok(None) }
+        if self.handles_kind_of_event(event) { self.objects.current_handle(event) } else { Ok(None) }
     }
 
     /// The current version of each event that may match a query, visible or not, in the order of their UUIDs.
@@ -138,13 +140,14 @@ impl<'a> EventReader<'a> {
         if self.server_formats.as_ref().is_some_and(|formats| formats.is_empty()) {
             query.format = Some(MISP_MEDIA_TYPE.to_owned());
         }
-        let is_covered = |handle: &ObjectHandle| self.is_in_scope(&handle.object.uuid) && self.serves_format(handle);
+        let is_covered =
+            |handle: &ObjectHandle| self.handles_kind_of_event(&handle.object.uuid) && self.serves_format(handle);
         self.objects.scan_candidates(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
 
     /// An index entry sufficient for [`IndexEntry::minimal`]. Reads the extract only if the summary does not determine the creator.
     pub(crate) fn load_minimal_index_entry(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
-        if is_converted(handle) {
+        if has_non_misp_format(handle) {
             return self.load_index_entry(handle);
         }
 
@@ -170,9 +173,9 @@ impl<'a> EventReader<'a> {
                 [UnitKind::Container, UnitKind::Tag, UnitKind::Other].into_iter().flat_map(|kind| units.of_kind(kind));
             self.events.ids.register(&Vec::from_iter(own.filter_map(|unit| unit.uuid)));
         } else if authorised.is_partial() {
-            self.events.ids.register_part(authorised.view());
-        } else if !is_converted(authorised.handle()) {
-            self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
+            self.events.ids.assign_ids_to_partial_view(authorised.view());
+        } else if !has_non_misp_format(authorised.handle()) {
+            self.events.ids.assign_event_and_element_ids(&self.objects, authorised.grant(), authorised.view());
         }
         self.render_authorised_view(authorised)
     }
@@ -180,8 +183,8 @@ impl<'a> EventReader<'a> {
     /// Like [`Self::register_ids_and_render`], without assigning numeric ids to a MISP event: for superseded versions, which are
     /// only compared, and for events whose ids are registered already.
     pub(super) fn render_authorised_view(&self, authorised: AuthorisedView) -> Option<EventView> {
-        if is_converted(authorised.handle()) {
-            return self.render_converted(&authorised);
+        if has_non_misp_format(authorised.handle()) {
+            return self.render_object_as_misp_event(&authorised);
         }
         let handle = authorised.handle().clone();
         let is_anonymous = authorised.grant().is_anonymous();

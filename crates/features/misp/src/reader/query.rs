@@ -30,7 +30,7 @@ impl EventReader<'_> {
     fn build_term_group(&self, features: &BTreeSet<IndexFeature>) -> Result<Vec<SearchTerm>, StoreError> {
         let mut group = Vec::new();
         for feature in features {
-            self.add_terms(feature, &mut group)?;
+            self.append_search_terms_for_feature(feature, &mut group)?;
         }
 
         // Local tags are not indexed, so add their events by UUID.
@@ -59,11 +59,15 @@ impl EventReader<'_> {
     pub(crate) fn for_attribute_search(&self, criteria: &SearchCriteria) -> Result<Self, StoreError> {
         let Some(features) = criteria.attribute_features() else { return Ok(self.clone()) };
         let mut terms = Vec::new();
-        features.iter().try_for_each(|feature| self.add_terms(feature, &mut terms))?;
+        features.iter().try_for_each(|feature| self.append_search_terms_for_feature(feature, &mut terms))?;
         Ok(self.with_element_filter(terms))
     }
 
-    fn add_terms(&self, feature: &IndexFeature, terms: &mut Vec<SearchTerm>) -> Result<(), StoreError> {
+    fn append_search_terms_for_feature(
+        &self,
+        feature: &IndexFeature,
+        terms: &mut Vec<SearchTerm>,
+    ) -> Result<(), StoreError> {
         match feature {
             IndexFeature::Value(text) => terms.push(SearchTerm::Exact(text.clone())),
             IndexFeature::Tag(name) => terms.push(SearchTerm::Tag(name.clone())),

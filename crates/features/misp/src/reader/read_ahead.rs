@@ -9,7 +9,7 @@ use std::thread::{Builder, Scope, ScopedJoinHandle, available_parallelism, scope
 use cresset_hub::access::{ObjectHandle, READERS_MAX};
 use cresset_provenance::StoreError;
 
-use super::converted::is_converted;
+use super::converted::has_non_misp_format;
 use super::{EventReader, EventView};
 use crate::contributions::Result;
 
@@ -131,13 +131,13 @@ impl EventReader<'_> {
 
     /// The content of those events that [`cresset_hub::access::Reader::open_small_objects`] opens. Their numeric ids are registered together.
     fn register_and_render_small_events(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<EventView>>, StoreError> {
-        let native: Vec<ObjectHandle> = handles.iter().filter(|handle| !is_converted(handle)).cloned().collect();
+        let native: Vec<ObjectHandle> = handles.iter().filter(|handle| !has_non_misp_format(handle)).cloned().collect();
         let opened = self.objects.open_small_objects(&native)?;
         let are_registered = self.events.ids.register_events(opened.iter().flatten().map(|it| it.view()));
 
         let mut opened = opened.into_iter();
         let render = |handle: &ObjectHandle| {
-            let authorised = if is_converted(handle) { None } else { opened.next()? }?;
+            let authorised = if has_non_misp_format(handle) { None } else { opened.next()? }?;
             let event = if are_registered {
                 self.render_authorised_view(authorised)
             } else {

@@ -32,7 +32,7 @@ pub(crate) struct RelatedEvents(Vec<Value>);
 
 impl EventReader<'_> {
     /// A copy of this reader that, if `adds_related`, fills in `RelatedEvent` while opening a published event.
-    pub(crate) fn with_related(&self, adds_related: bool) -> Self {
+    pub(crate) fn with_related_events(&self, adds_related: bool) -> Self {
         Self { adds_related, ..self.clone() }
     }
 
@@ -58,7 +58,8 @@ impl EventReader<'_> {
         // As in MISP, only values correlate.
         for hit in reader.objects.find_related(shown, &self.events.benign.get_or_rebuild_guard())?.hits {
             let handle = &hit.object.handle;
-            let line = if reader.is_in_scope(&handle.object.uuid) { reader.load_index_entry(handle)? } else { None };
+            let line =
+                if reader.handles_kind_of_event(&handle.object.uuid) { reader.load_index_entry(handle)? } else { None };
             let Some(line) = line else { continue };
             let fields = FIELDS.iter().filter_map(|key| Some(((*key).to_owned(), line.fields().get(*key)?.clone())));
             related.0.push(json!({ "Event": Map::from_iter(fields) }));

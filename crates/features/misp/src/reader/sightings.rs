@@ -15,7 +15,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::converted::is_converted;
+use super::converted::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::Result;
 use crate::ids::{lowest_uuid, parse_json_uuid};
@@ -65,7 +65,7 @@ impl EventReader<'_> {
 
         // Add only the organisation's own sightings. Others may refer to a hidden event with the same UUID.
         let known: HashSet<ObjectUuid> = served.iter().map(|served| served.sighting.uuid).collect();
-        let mut own = self.events.sightings.list_own(self.objects.principal(), event.uuid())?;
+        let mut own = self.events.sightings.list_own_organisation_sightings(self.objects.principal(), event.uuid())?;
         own.retain(|one| !known.contains(&one.sighting.uuid));
         if !own.is_empty() {
             let attributes = collect_attribute_uuids(event);
@@ -90,7 +90,7 @@ impl EventReader<'_> {
 
     /// An event's sightings, anonymised for a shared server: no sources, and only hubs as reporters.
     pub(crate) fn load_anonymised_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
-        if self.current_handle(event)?.as_ref().is_some_and(is_converted) {
+        if self.current_handle(event)?.as_ref().is_some_and(has_non_misp_format) {
             // A converted event's attributes have different UUIDs on servers.
             return Ok(Vec::new());
         }
@@ -130,7 +130,7 @@ impl EventReader<'_> {
         for spelling in values.iter().flat_map(|value| spellings("", value)) {
             matches.insert(spelling.to_lowercase(), BTreeSet::new());
         }
-        self.collect_attributes(&mut matches)?;
+        self.collect_attributes_matching_values(&mut matches)?;
 
         // A cancelled search is incomplete, and must not be acted on.
         if self.is_cancelled() {
@@ -141,7 +141,7 @@ impl EventReader<'_> {
     }
 
     /// Searches drafts and published events for the keys of `matches`, and adds the attributes that have them.
-    fn collect_attributes(&self, matches: &mut AttributesByValue) -> Result<()> {
+    fn collect_attributes_matching_values(&self, matches: &mut AttributesByValue) -> Result<()> {
         let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
         let reader = self.with_element_filter(terms.clone());
         let query = Query { terms: vec![terms], ..Query::default() };
@@ -184,7 +184,7 @@ impl EventReader<'_> {
         mut pushed: Vec<(Sighting, String)>,
         reporters: SightingReporterScope,
     ) -> Result<usize, StoreError> {
-        if self.current_handle(event.uuid())?.as_ref().is_some_and(is_converted) {
+        if self.current_handle(event.uuid())?.as_ref().is_some_and(has_non_misp_format) {
             // A converted event's attribute UUIDs exist only on servers.
             return Ok(0);
         }
@@ -202,7 +202,7 @@ impl EventReader<'_> {
     pub(crate) fn remove_sighting(&self, name: EventName) -> Result<bool, StoreError> {
         let name = self.events.ids.resolve(name)?;
         let Some(from) = lowest_uuid(name) else { return Ok(false) };
-        self.events.sightings.remove_first_permitted(self.objects.principal(), &from, |uuid| name.is_of(uuid))
+        self.events.sightings.remove_first_removable_sighting(self.objects.principal(), &from, |uuid| name.is_of(uuid))
     }
 
     /// Assigns ids and reporters to sightings. An undisclosed reporter is replaced by this hub.

@@ -12,7 +12,7 @@ use cresset_interop::misp::server::{
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::converted::is_converted;
+use super::converted::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::ContributionError;
 
@@ -142,7 +142,7 @@ impl EventReader<'_> {
         event: &ObjectUuid,
         with_own: bool,
     ) -> Result<EventContext, ContributionError> {
-        let handle = self.current_handle(event)?.filter(|handle| !is_converted(handle));
+        let handle = self.current_handle(event)?.filter(|handle| !has_non_misp_format(handle));
         let Some(event) = handle.map_or(Ok(None), |handle| self.load_content(&handle))? else {
             return Ok(EventContext::default());
         };
@@ -198,7 +198,7 @@ impl EventReader<'_> {
 
     /// The elements and tags of all versions of an event, to compare with a server's copy. Includes hidden ones: never serve it.
     pub(crate) fn collect_known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
-        if self.objects.list_version_handles(event)?.last().is_some_and(is_converted) {
+        if self.objects.list_version_handles(event)?.last().is_some_and(has_non_misp_format) {
             return Ok(KnownElements { converted: Some(*event), ..KnownElements::default() });
         }
 

@@ -78,7 +78,7 @@ impl LastFetch {
     /// than its own copy. `previous` is that server's last fetch. `state` is what it would get now: the version,
     /// and a digest of the visible content (`view`, which is `None` for an emptied event). `restricts_after`
     /// reports whether any version after the given one takes content back.
-    pub(super) fn compute_next(
+    pub(super) fn compute_next_fetch_timestamps(
         previous: Option<Self>,
         state: ServedState,
         now: u64,
@@ -179,7 +179,7 @@ impl EventReader<'_> {
         let Some(newest) = self.objects.list_version_handles(event)?.pop() else { return Ok(None) };
         let grant = if newest.is_withdrawn { None } else { self.decide_visibility(&newest)?.grant() };
         let state = self.compute_served_state(&newest, grant.as_ref())?;
-        Ok(Some(LastFetch::compute_next(Some(*previous), state, self.now().0, |_| true).timestamp))
+        Ok(Some(LastFetch::compute_next_fetch_timestamps(Some(*previous), state, self.now().0, |_| true).timestamp))
     }
 
     /// The latest timestamp with which an event was served to the account.
@@ -206,7 +206,7 @@ impl EventReader<'_> {
     }
 
     /// Whether the account fetched one of the `superseded` versions last, and may now see other parts of it than then.
-    pub(super) fn has_view_changed(
+    pub(super) fn has_visibility_changed_since_fetch(
         &self,
         previous: Option<LastFetch>,
         superseded: &[ObjectHandle],
@@ -244,7 +244,7 @@ impl EventReader<'_> {
     }
 
     fn account_key_prefix(&self) -> String {
-        key_prefix(&self.account.id, self.objects.surface())
+        last_fetch_key_prefix(&self.account.id, self.objects.surface())
     }
 }
 
@@ -257,14 +257,14 @@ impl MispEventService {
     ) -> Result<Vec<LastFetch>, StoreError> {
         let mut found = Vec::new();
         for surface in [ExportSurface::Misp, ExportSurface::Feed] {
-            let row = self.last_fetches.get(&(key_prefix(account, surface) + &event.hyphenated()))?;
+            let row = self.last_fetches.get(&(last_fetch_key_prefix(account, surface) + &event.hyphenated()))?;
             found.extend(row.as_deref().and_then(decode_last_fetch));
         }
         Ok(found)
     }
 }
 
-fn key_prefix(account: &AccountId, surface: ExportSurface) -> String {
+fn last_fetch_key_prefix(account: &AccountId, surface: ExportSurface) -> String {
     format!("{account}/{}/", if surface == ExportSurface::Feed { "feed" } else { "pull" })
 }
 
@@ -284,12 +284,17 @@ mod tests {
 
     #[test]
     fn deletions_are_repeated_with_the_timestamp_of_the_fetch_before() {
-        let fetch = |previous, version, now| LastFetch::compute_next(previous, state(version, Some(7)), now, |_| true);
+        let fetch = |previous, version, now| {
+            LastFetch::compute_next_fetch_timestamps(previous, state(version, Some(7)), now, |_| true)
+        };
         let second = fetch(Some(fetch(None, 10, 15)), 20, 25);
         let third = fetch(Some(second), 30, 35);
         assert_eq!((second.repeated, third.restamp, third.repeated), (Some(0), Some((20, 35)), Some(25)));
         assert_eq!((fetch(Some(third), 30, 45), decode_last_fetch(&codec::encode(&third))), (third, Some(third)));
-        assert_eq!(LastFetch::compute_next(Some(third), state(30, Some(8)), 45, |_| false).repeated, None);
+        assert_eq!(
+            LastFetch::compute_next_fetch_timestamps(Some(third), state(30, Some(8)), 45, |_| false).repeated,
+            None
+        );
 
         let microseconds = 1_700_000_000_000_001;
         assert_eq!(fetch(Some(fetch(None, microseconds, NOW)), microseconds + 1, NOW).repeated, None);
@@ -297,9 +302,9 @@ mod tests {
 
     #[test]
     fn only_what_takes_something_back_overrides_the_servers_copy() {
-        let first = LastFetch::compute_next(None, state(10, Some(7)), NOW, |_| true);
+        let first = LastFetch::compute_next_fetch_timestamps(None, state(10, Some(7)), NOW, |_| true);
         let next = |previous, state, restricts| {
-            let served = LastFetch::compute_next(Some(previous), state, NOW, |_| restricts);
+            let served = LastFetch::compute_next_fetch_timestamps(Some(previous), state, NOW, |_| restricts);
             (served.timestamp, served.restamp)
         };
         assert_eq!(next(first, first.state, true), (10, None));
@@ -309,8 +314,8 @@ mod tests {
         assert_eq!(next(first, state(10, Some(8)), false), (NOW, Some((0, NOW))));
         assert_eq!(next(LastFetch::from_version(10), first.state, true), (10, None));
 
-        let emptied = LastFetch::compute_next(Some(first), state(11, None), NOW, |_| false);
-        assert_eq!(LastFetch::compute_next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
+        let emptied = LastFetch::compute_next_fetch_timestamps(Some(first), state(11, None), NOW, |_| false);
+        assert_eq!(LastFetch::compute_next_fetch_timestamps(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
         assert_eq!(next(emptied, state(12, Some(7)), false), (NOW + 1, Some((0, NOW + 1))));
         assert_eq!(decode_last_fetch(&codec::encode(&emptied)), Some(emptied));
         assert_eq!(

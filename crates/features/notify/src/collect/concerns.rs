@@ -68,7 +68,7 @@ fn build_and_enqueue_digests(channel: &Channel, now: u64) -> Result<bool, Servic
 
     // Gather the news: objects whose embargo has ended, newly stored objects (the feed), and vulnerabilities newly
     // known to be exploited.
-    round.add_ended_embargoes(&embargoed_before, now)?;
+    round.add_objects_with_ended_embargo(&embargoed_before, now)?;
     let page = round.add_feed_changes()?;
     let exploited_position = round.add_exploited_vulnerabilities()?;
     let items = round.to_outbox_items(now);
@@ -96,7 +96,7 @@ fn resolve_configured_account(channel: &Channel) -> Result<Option<AccountId>, Se
 }
 
 impl<'a> DigestRound<'a> {
-    fn add_ended_embargoes(
+    fn add_objects_with_ended_embargo(
         &mut self,
         embargoes: &BTreeMap<String, PendingEmbargo<String>>,
         now: u64,
@@ -105,7 +105,7 @@ impl<'a> DigestRound<'a> {
             self.embargoed.remove(id);
             let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
             if let Some(live) = self.channel.sources.access.load_live_version(&uuid)? {
-                self.add_version(&live.handle, embargo.told.clone())?;
+                self.add_version_to_account_digests(&live.handle, embargo.told.clone())?;
             }
         }
         Ok(())
@@ -116,7 +116,7 @@ impl<'a> DigestRound<'a> {
         let mut page = FeedPage::read(self.channel, POSITION)?;
         for number in 1.. {
             for handle in &page.stored {
-                self.add_version(handle, BTreeSet::new())?;
+                self.add_version_to_account_digests(handle, BTreeSet::new())?;
             }
             if number == PAGES_MAX || self.pairs >= PAIRS_MAX || !page.advance_to_next_page()? {
                 break;
@@ -157,7 +157,11 @@ impl<'a> DigestRound<'a> {
     }
 
     /// Adds a version to the digest of each concerned account that is not yet in `notified`.
-    fn add_version(&mut self, handle: &ObjectHandle, mut notified: BTreeSet<String>) -> Result<(), ServiceError> {
+    fn add_version_to_account_digests(
+        &mut self,
+        handle: &ObjectHandle,
+        mut notified: BTreeSet<String>,
+    ) -> Result<(), ServiceError> {
         let sources = &self.channel.sources;
         let uuid = handle.object.uuid;
         let concerned = sources.concerns.find_accounts_to_notify(handle, self.only_account)?;

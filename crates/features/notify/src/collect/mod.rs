@@ -25,15 +25,15 @@ const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs the collectors of a channel until `stop` is cancelled, or until one panics, which stops the node.
 pub(crate) async fn run_collectors(slot: &ChannelSlot, stop: &CancellationToken) {
-    while run_until_replaced(slot.current(), stop).await {}
+    while run_collectors_until_channel_replaced(slot.current(), stop).await {}
 }
 
 /// Runs a channel's collectors until the hub stops, a collector panics, or a subscription change replaces the
 /// channel. Returns whether it was replaced. All tasks have stopped by then, so old and new tasks never share
 /// state.
-async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
+async fn run_collectors_until_channel_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
-    tasks.spawn_boxed(watch_arrivals(channel.clone()));
+    tasks.spawn_boxed(collect_alerts_and_requests_continuously(channel.clone()));
     tasks.spawn_boxed(poll_change_feed(channel.clone(), watched::enqueue_watch_notices));
     tasks.spawn_boxed(poll_change_feed(channel.clone(), concerns::enqueue_digests_if_due));
     tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
@@ -61,7 +61,7 @@ async fn wait_for_failure(tasks: &mut JoinSet<()>) {
 }
 
 /// Collects alerts, early warnings and requests as soon as they are stored.
-async fn watch_arrivals(channel: Arc<Channel>) {
+async fn collect_alerts_and_requests_continuously(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     loop {
         changes.mark_unchanged();

@@ -60,7 +60,7 @@ fn find_matches_and_track_embargoes(
     stored: &[ObjectHandle],
     embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
 ) -> Result<Vec<String>, ServiceError> {
-    let mut handles = select_candidates(sources, stored)?;
+    let mut handles = select_possible_watch_list_matches(sources, stored)?;
     let reader = sources.reader_without_red();
     handles.extend(resolve_or_drop_ended_embargoes(&reader, embargoed, sources.hub.now().0)?);
 
@@ -95,7 +95,10 @@ fn resolve_or_drop_ended_embargoes(
 }
 
 /// Uses the index to leave out the objects that cannot match, so that they need not be opened.
-fn select_candidates(sources: &ChannelSources, stored: &[ObjectHandle]) -> Result<Vec<ObjectHandle>, ServiceError> {
+fn select_possible_watch_list_matches(
+    sources: &ChannelSources,
+    stored: &[ObjectHandle],
+) -> Result<Vec<ObjectHandle>, ServiceError> {
     if stored.is_empty() {
         return Ok(Vec::new());
     }
@@ -124,7 +127,7 @@ fn detect_or_defer_watched_value(
 
     // Check the embargo first, so that one that ends during the read is not missed.
     let embargo_end = sources.access.load_live_version(uuid)?.and_then(|live| live.embargo_ends);
-    let found = find_watched_in_version(sources, reader, handle)?;
+    let found = find_watched_positions_in_version(sources, reader, handle)?;
 
     // While an embargo lasts, record the values visible so far (`told`). Both arms return the previous record.
     let earlier_embargo = match embargo_end {
@@ -155,11 +158,11 @@ fn has_new_watched_values(
     let versions = reader.list_version_handles(&handle.object.uuid)?;
     let previous = versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
     let Some(previous) = previous else { return Ok(true) };
-    Ok(!found.is_subset(&find_watched_in_version(sources, reader, previous)?))
+    Ok(!found.is_subset(&find_watched_positions_in_version(sources, reader, previous)?))
 }
 
 /// Returns the watch list positions of the values in the visible part of a version.
-fn find_watched_in_version(
+fn find_watched_positions_in_version(
     sources: &ChannelSources,
     reader: &Reader<'_>,
     handle: &ObjectHandle,

@@ -88,7 +88,8 @@ fn add_overdue_details(notice: &mut Notice, config: &ChannelConfig, escalation: 
     notice.add_field("From", country_or_placeholder(&entry.from));
     notice.add_field("Due", &entry.acknowledge_by.map(format_utc_time).unwrap_or_default());
     notice.add_paragraph("No acknowledgement from:");
-    let lines: Vec<_> = missing.iter().map(|receipt| format_missing_hub(config, entry, receipt)).collect();
+    let lines: Vec<_> =
+        missing.iter().map(|receipt| format_hub_awaiting_acknowledgement(config, entry, receipt)).collect();
     notice.add_list(&lines);
 
     let hubs: Vec<_> = missing.iter().map(|receipt| &receipt.hub).collect();
@@ -96,7 +97,11 @@ fn add_overdue_details(notice: &mut Notice, config: &ChannelConfig, escalation: 
 }
 
 /// Names a hub that has not acknowledged, with its duty contacts if the channel may carry them.
-fn format_missing_hub(config: &ChannelConfig, entry: &AlertEntry, receipt: &AlertRecipientStatus) -> String {
+fn format_hub_awaiting_acknowledgement(
+    config: &ChannelConfig,
+    entry: &AlertEntry,
+    receipt: &AlertRecipientStatus,
+) -> String {
     let state = if receipt.received.is_some() || !entry.own { "" } else { ", no receipt yet" };
     let mut contacts = String::new();
     if CONTACTS_TLP <= config.ceiling {

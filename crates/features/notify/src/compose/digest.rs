@@ -72,7 +72,7 @@ fn compose_asset_match_notice(
 ) -> Result<Option<Notice>, ServiceError> {
     // The ceiling is the strictest TLP label that this mail or webhook channel may carry. Reports above it are
     // mentioned by id only.
-    let items = load_items(sources, account, objects)?;
+    let items = load_objects_concerning_account(sources, account, objects)?;
     let exploited = sources.concerns.list_exploited_by_cve(account, objects)?;
     let carried: Vec<&ConcernItem> =
         items.iter().filter(|item| item.object.parse_tlp_or_red() <= config.ceiling).collect();
@@ -87,7 +87,7 @@ fn compose_asset_match_notice(
     notice.set_title(&account.organisation.name);
 
     // The text for people lists every match.
-    let mut entries: Vec<String> = items.iter().map(|item| format_item(item, config.ceiling)).collect();
+    let mut entries: Vec<String> = items.iter().map(|item| format_digest_entry(item, config.ceiling)).collect();
     entries.extend(exploited.iter().map(|vulnerability| sanitise_text(&vulnerability.reason.to_string())));
     notice.add_list(&entries);
     notice.add_paragraph(
@@ -117,7 +117,7 @@ fn choose_notice_tlp(items: &[ConcernItem], has_exploited: bool, ceiling: Tlp) -
 }
 
 /// Loads the objects that still concern the account, oldest first. The CVE ids among `objects` are skipped.
-fn load_items(
+fn load_objects_concerning_account(
     sources: &ChannelSources,
     account: &Account,
     objects: &[String],
@@ -141,7 +141,7 @@ fn format_heading(reports: usize) -> String {
     }
 }
 
-fn format_item(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp) -> String {
+fn format_digest_entry(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp) -> String {
     let exercise = if reasons.iter().all(|reason| reason.exercise) { ", EXERCISE" } else { "" };
     let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
     if object.parse_tlp_or_red() > ceiling {

@@ -28,7 +28,7 @@ pub(super) fn compose_watch_notice(
     let reader = sources.reader_without_red();
     let mut objects = Vec::new();
     for id in ids {
-        objects.extend(describe_object(sources, &reader, id, config.ceiling)?);
+        objects.extend(describe_watch_list_match(sources, &reader, id, config.ceiling)?);
     }
     Ok(build_notice(config, sources, objects))
 }
@@ -37,7 +37,7 @@ pub(super) fn compose_watch_notice(
 ///
 /// The result is one entry of a mail or webhook notice: a `line` for people, and JSON `content` for programs.
 /// `ceiling` is the strictest TLP label whose content the channel may carry.
-fn describe_object(
+fn describe_watch_list_match(
     sources: &ChannelSources,
     reader: &Reader<'_>,
     id: &str,

@@ -168,7 +168,7 @@ fn parse_subscription(form: &mut FormFields) -> Subscription {
     Subscription { topics, severity, sectors: form.get_all("sectors"), watch }
 }
 
-fn to_form_fields(subscription: &Subscription) -> FormFields {
+fn subscription_to_form_fields(subscription: &Subscription) -> FormFields {
     let form = FormFields::default().with_value("watch", subscription.watch.join("\n"));
     let form = subscription.severity.iter().fold(form, |form, severity| form.with_value("severity", severity.name()));
     let form = subscription.topics.iter().fold(form, |form, topic| form.with_value("subscribe", topic.to_string()));
@@ -199,8 +199,8 @@ impl ChannelPage {
         Ok(Self {
             page: viewer.new_page(SUBSCRIPTIONS, name),
             channel,
-            is_adjustable: subscription.is_adjustable(),
-            form: to_form_fields(&subscription),
+            is_adjustable: subscription.has_only_internal_topics(),
+            form: subscription_to_form_fields(&subscription),
             watch: subscription.watch,
             done: "",
             topics: topics.map(|topic| (topic.to_string(), topic_name(topic))).collect(),

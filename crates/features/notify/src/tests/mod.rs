@@ -62,7 +62,8 @@ impl Running {
         let alerts = Arc::new(AlertService::new(context));
         let configs = parse(settings).unwrap();
         let notifier = Arc::new(
-            Notifier::with_state_period(context, alerts.clone(), conditions.clone(), &configs, STATE_PERIOD).unwrap(),
+            Notifier::open_with_poll_interval(context, alerts.clone(), conditions.clone(), &configs, STATE_PERIOD)
+                .unwrap(),
         );
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();

@@ -161,14 +161,15 @@ impl Mailer {
 
         // The handshake accepts any certificate, so the server is authenticated here, before a password is sent.
         if self.tls.is_some() {
-            let chain = connection.certificate_chain().map_err(|error| self.build_step_error("TLS with", &error))?;
+            let chain =
+                connection.certificate_chain().map_err(|error| self.build_smtp_setup_error("TLS with", &error))?;
             self.egress.verify_server(&self.route.host, chain)?;
         }
 
         if let Some((mechanisms, credentials)) = login {
             connection
                 .auth(mechanisms, &credentials)
-                .map_err(|error| self.build_step_error("signing in at", &error))?;
+                .map_err(|error| self.build_smtp_setup_error("signing in at", &error))?;
         }
         Ok(connection)
     }
@@ -182,17 +183,17 @@ impl Mailer {
 
         // The final `None` lets the system choose the local address.
         let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)
-            .map_err(|error| self.build_step_error("connecting to", &error))?;
+            .map_err(|error| self.build_smtp_setup_error("connecting to", &error))?;
         if route.security == SmtpSecurity::Starttls
             && let Some(tls) = tls
         {
-            connection.starttls(tls, &hello).map_err(|error| self.build_step_error("STARTTLS with", &error))?;
+            connection.starttls(tls, &hello).map_err(|error| self.build_smtp_setup_error("STARTTLS with", &error))?;
         }
         Ok(connection)
     }
 
     /// Builds the error for a failed `step` of opening a session.
-    fn build_step_error(&self, step: &str, error: &SmtpError) -> DeliveryError {
+    fn build_smtp_setup_error(&self, step: &str, error: &SmtpError) -> DeliveryError {
         Unavailable(format!("{step} {}:{} failed: {}", self.route.host, self.route.port, format_smtp_error(error)))
     }
 }

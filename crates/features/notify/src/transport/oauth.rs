@@ -29,13 +29,14 @@ pub(super) struct TokenSource {
 impl TokenSource {
     /// Validates the settings. Nothing is sent yet.
     pub(super) fn with_config(config: &ChannelConfig, url: &str, secret: &str) -> Result<Self, ConfigError> {
-        let remote = OutboundClient::with_plain_loopback(url, &config.egress()).map_err(|error| match error {
-            OutboundError::Address(_) => config.setting_error(
-                "token_url",
-                "expected a URL like https://login.example/token, without user, `?` or `#`",
-            ),
-            error => config.unusable_setting_error("token_url", &error),
-        })?;
+        let remote =
+            OutboundClient::new_allowing_loopback_http(url, &config.egress()).map_err(|error| match error {
+                OutboundError::Address(_) => config.setting_error(
+                    "token_url",
+                    "expected a URL like https://login.example/token, without user, `?` or `#`",
+                ),
+                error => config.unusable_setting_error("token_url", &error),
+            })?;
         let mut form = vec![("grant_type", "client_credentials".to_owned()), ("client_secret", secret.to_owned())];
         form.extend(config.client_id.clone().map(|id| ("client_id", id)));
         form.extend(config.scope.clone().map(|scope| ("scope", scope)));

@@ -34,7 +34,7 @@ pub(crate) struct Webhook {
 impl Webhook {
     pub(super) fn with_config(config: &ChannelConfig, url: &Url) -> Result<Self, ConfigError> {
         // Errors quote the server's address, so the secret path is kept out of it.
-        let remote = OutboundClient::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
+        let remote = OutboundClient::new_allowing_loopback_http(&url.origin().ascii_serialization(), &config.egress());
         let remote = remote.map_err(|error| match error {
             OutboundError::Authority(_) | OutboundError::NoAuthorities => config.unusable_setting_error("ca", &error),
             OutboundError::Identity(..) | OutboundError::IncompleteIdentity => {

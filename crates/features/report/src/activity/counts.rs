@@ -88,7 +88,7 @@ impl ActivitySnapshot {
         let participation = Participation::compute(&objects, sampling, at.0 / SECONDS_PER_DAY);
 
         // Withdrawn objects are listed separately, and are not counted.
-        let (classes, mut live) = assign_classes(&objects);
+        let (classes, mut live) = group_into_equivalence_classes(&objects);
         let mut withdrawn = Vec::from_iter(live.extract_if(.., |entry| entry.stats.withdrawn.is_some()));
         withdrawn.sort_by_key(|entry| entry.stats.withdrawn);
         let sizes = count_by_days_and_class(&live);
@@ -176,7 +176,7 @@ impl HubCountries {
 
 /// Groups objects that pass the same filters into classes. Returns the first object of each class, which stands for
 /// all of them, and every object with the index of its class.
-fn assign_classes(objects: &[Arc<ObjectStats>]) -> (Vec<Arc<ObjectStats>>, Vec<CountedObject>) {
+fn group_into_equivalence_classes(objects: &[Arc<ObjectStats>]) -> (Vec<Arc<ObjectStats>>, Vec<CountedObject>) {
     let mut class_numbers = BTreeMap::new();
     let mut classes = Vec::new();
     let mut counted = Vec::with_capacity(objects.len());

@@ -63,7 +63,7 @@ impl Tally for DailyTally {
         // Without a list of changes, count everything again. The bulk pass returns what it must leave to the loop.
         let changed = match changed {
             Some(changed) => Vec::from_iter(changed),
-            None => self.recount_in_bulk(reader, since, formats)?,
+            None => self.recount_and_list_remaining_objects(reader, since, formats)?,
         };
         for uuid in &changed {
             if reader.is_cancelled() {
@@ -94,7 +94,7 @@ impl DailyTally {
     }
 
     /// Starts again with most objects, and returns those that have to be read one by one.
-    fn recount_in_bulk(
+    fn recount_and_list_remaining_objects(
         &mut self,
         reader: &Reader<'_>,
         since: UnixSeconds,

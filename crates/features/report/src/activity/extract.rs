@@ -105,7 +105,7 @@ impl Extract for ActivityExtract {
             return;
         };
 
-        if is_bare_annotation(view) {
+        if is_annotation_without_indicators(view) {
             return;
         }
         if is_catalogue(view.units()) {
@@ -132,7 +132,7 @@ impl Extract for ActivityExtract {
 }
 
 /// Whether the object only comments on another, and has no indicators of its own.
-fn is_bare_annotation(view: &VerifiedView) -> bool {
+fn is_annotation_without_indicators(view: &VerifiedView) -> bool {
     is_annotation_event(&view.share().uuid) && view.units().of_kind(UnitKind::Attribute).next().is_none()
 }
 

@@ -114,7 +114,7 @@ impl ActivityTally {
         let mut has_changed = changed.is_none();
         let mut to_reread = match changed {
             Some(changed) => changed,
-            None => self.reread_in_bulk(round)?,
+            None => self.reread_and_list_remaining_objects(round)?,
         };
 
         // Add the objects of which it was not yet known whether all hubs got them.
@@ -129,12 +129,15 @@ impl ActivityTally {
     }
 
     /// Rereads most objects in one pass, and returns those that have to be read one by one.
-    fn reread_in_bulk(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    fn reread_and_list_remaining_objects(
+        &mut self,
+        round: &TallyUpdate<'_>,
+    ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let mut scanned = Vec::new();
         let rest = round.reader.scan_extracts::<ActivityExtract>(round.since, |object, rows| {
             if let Some(stats) = self.take_or_compute_stats(round, object, rows) {
                 scanned.push(object.uuid);
-                self.insert_within_limits(stats);
+                self.insert_and_trim_to_limits(stats);
             }
         })?;
 
@@ -197,7 +200,7 @@ impl ActivityTally {
         let unchanged =
             previous.filter(|previous| state(previous) == state(&stats) && previous.consumers == stats.consumers);
         let is_changed = unchanged.is_none();
-        self.insert_within_limits(unchanged.unwrap_or_else(|| Arc::new(stats)));
+        self.insert_and_trim_to_limits(unchanged.unwrap_or_else(|| Arc::new(stats)));
         Ok(is_changed)
     }
 
@@ -303,7 +306,7 @@ impl ActivityTally {
         Some(stats)
     }
 
-    fn insert_within_limits(&mut self, stats: Arc<ObjectStats>) {
+    fn insert_and_trim_to_limits(&mut self, stats: Arc<ObjectStats>) {
         self.values += stats.values.len();
         self.terms += stats.terms.len();
         self.objects.insert(stats.uuid, stats);

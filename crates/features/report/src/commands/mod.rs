@@ -193,7 +193,7 @@ fn format_first_page(report: &Report) -> Vec<String> {
 
     let key_points = Vec::from_iter(report.key_points.iter().map(format_key_point));
     push_section(&mut lines, &report.key_points_heading(), &key_points);
-    push_section(&mut lines, "Who is affected", &describe_affected(&report.affected));
+    push_section(&mut lines, "Who is affected", &describe_affected_constituents_and_sectors(&report.affected));
     push_section(&mut lines, &report.actions_heading(), &report.actions);
 
     let mut brief = report.summarise_in_sentences();
@@ -229,7 +229,7 @@ fn format_key_point(point: &KeyPoint) -> String {
     }
 }
 
-fn describe_affected(affected: &Affected) -> Vec<String> {
+fn describe_affected_constituents_and_sectors(affected: &Affected) -> Vec<String> {
     let mut items = Vec::new();
     if let Some(constituents) = &affected.constituents {
         items.push(constituents.to_sentences());

@@ -153,7 +153,7 @@ impl EntryChange {
             None => EntryChoice::new(&self.id),
         };
         let mut new_index = if choice.state == EntryState::Pinned { old_index } else { None };
-        self.update_choice(&mut choice, basis, draft.texts.label)?;
+        self.apply_state_and_comment(&mut choice, basis, draft.texts.label)?;
 
         // A requested position counts only the pins that the analyst sees, so translate it to the full list.
         if let Some(position) = self.position {
@@ -175,7 +175,7 @@ impl EntryChange {
     }
 
     /// Sets the new state and comment of a choice. `draft_label` is the TLP of the draft's texts.
-    fn update_choice(
+    fn apply_state_and_comment(
         &self,
         choice: &mut EntryChoice,
         basis: Option<&EntryBasis>,

@@ -107,7 +107,7 @@ impl DraftStore {
         let mut has_lost_comment = false;
         for mut choice in std::mem::take(&mut draft.choices) {
             let had_objects = !choice.basis.objects.0.is_empty();
-            has_lost_comment |= remove_withdrawn_basis(&reader, &mut choice, now)?;
+            has_lost_comment |= drop_withdrawn_sources_and_comment(&reader, &mut choice, now)?;
 
             let are_all_withdrawn = had_objects && choice.basis.objects.0.is_empty();
             if !choice.has_no_effect() && !are_all_withdrawn {
@@ -120,7 +120,7 @@ impl DraftStore {
 }
 
 /// Removes withdrawn objects from what a choice is based on. Returns whether its comment had to go too.
-fn remove_withdrawn_basis(
+fn drop_withdrawn_sources_and_comment(
     reader: &Reader<'_>,
     choice: &mut EntryChoice,
     now: UnixSeconds,

@@ -244,7 +244,7 @@ impl ShownReport {
 
 impl ReportPage {
     /// Empty fields in place of texts that are not loaded would delete these.
-    fn has_texts(&self) -> bool {
+    fn are_draft_texts_loaded(&self) -> bool {
         !self.form.get_all("assessment").is_empty()
     }
 }

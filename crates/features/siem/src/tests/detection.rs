@@ -116,7 +116,10 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
         for reported in cresset_hub::sightings::load_for_event(store, &object).unwrap() {
             let sighting = reported.sighting.uuid;
             assert!(
-                hub.context.sightings.remove_first_permitted(&principal, &sighting, |uuid| *uuid == sighting).unwrap()
+                hub.context
+                    .sightings
+                    .remove_first_removable_sighting(&principal, &sighting, |uuid| *uuid == sighting)
+                    .unwrap()
             );
         }
     }

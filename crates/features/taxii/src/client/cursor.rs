@@ -79,7 +79,7 @@ impl PollCursor {
     }
 
     /// Whether repeating the request returns the same page.
-    pub(super) fn is_repeatable(&self) -> bool {
+    pub(super) fn would_retry_return_same_page(&self) -> bool {
         self.next.is_none() || self.next_is_position
     }
 

@@ -267,7 +267,7 @@ impl Poller {
             PollErrorKind::Throttled => true,
             // After a long outage, a token may point to another place in a collection that has changed.
             PollErrorKind::Unavailable | PollErrorKind::Rejected => {
-                cursor.is_repeatable() && (pages_received > 0 || !is_overdue)
+                cursor.would_retry_return_same_page() && (pages_received > 0 || !is_overdue)
             }
             PollErrorKind::PositionLost => false,
         };

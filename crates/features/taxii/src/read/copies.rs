@@ -128,7 +128,7 @@ impl<'a> StixReadSession<'a> {
         let indexed = self.reader.scan_candidates(&query).map(|handle| handle.map(|handle| handle.object.uuid));
         let mut documents = indexed.collect::<Result<Vec<_>, _>>()?;
 
-        let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
+        let hint = self.library.hints.get(&self.library.hash_account_and_stix_id(self.reader.principal().account, id));
         documents.extend(hint.filter(|document| !documents.contains(document)));
         self.load_visible_newest_first(documents)
     }
@@ -157,7 +157,7 @@ impl<'a> StixReadSession<'a> {
     /// should get each version only once. This copy is served if the client has asked for its version, and no other
     /// copy of that version is later without a stricter TLP, or identical with a wider one. Only copies from those
     /// who may change the object count, so nobody can hide an object by publishing its id.
-    pub(super) fn should_serve_copy(
+    pub(super) fn should_serve_object_from_document(
         &mut self,
         holder: &VisibleDocument,
         document: &Arc<StixDocumentView>,
@@ -190,7 +190,7 @@ impl<'a> StixReadSession<'a> {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open_document(other)? };
             if let Some(opened) = &opened {
                 // Another copy of this very version is served instead.
-                if comparison.is_superseded_in(other, opened) {
+                if comparison.has_preferred_duplicate_in(other, opened) {
                     return Ok(false);
                 }
                 comparison.record_other_versions(other, opened);
@@ -232,10 +232,10 @@ struct CopyComparison<'c> {
 
 impl CopyComparison<'_> {
     /// Returns whether `other` has a copy of the same version that is served instead: a later or less restricted one.
-    fn is_superseded_in(&self, other: &VisibleDocument, opened: &StixDocumentView) -> bool {
+    fn has_preferred_duplicate_in(&self, other: &VisibleDocument, opened: &StixDocumentView) -> bool {
         let object = self.object;
         let Some((position, copy)) = opened.find_copies(&object.id, object.time).next_back() else { return false };
-        if !self.is_relevant(other, copy) {
+        if !self.is_same_document_or_collection(other, copy) {
             return false;
         }
 
@@ -250,10 +250,10 @@ impl CopyComparison<'_> {
     fn record_other_versions(&mut self, other: &VisibleDocument, opened: &StixDocumentView) {
         let object = self.object;
         if let Some((_, oldest)) = opened.find_versions(&object.id).next() {
-            self.has_older |= self.is_relevant(other, oldest) && oldest.time < object.time;
+            self.has_older |= self.is_same_document_or_collection(other, oldest) && oldest.time < object.time;
         }
         if let Some((_, newest)) = opened.find_versions(&object.id).next_back() {
-            self.has_newer |= self.is_relevant(other, newest) && newest.time > object.time;
+            self.has_newer |= self.is_same_document_or_collection(other, newest) && newest.time > object.time;
         }
     }
 
@@ -265,7 +265,7 @@ impl CopyComparison<'_> {
     }
 
     /// Returns whether a copy counts. In another document, it must belong to the collection.
-    fn is_relevant(&self, other: &VisibleDocument, copy: &ServedStixObject) -> bool {
+    fn is_same_document_or_collection(&self, other: &VisibleDocument, copy: &ServedStixObject) -> bool {
         std::ptr::eq(other, self.holder) || self.collection.includes(&copy.marking)
     }
 }

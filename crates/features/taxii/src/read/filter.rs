@@ -106,7 +106,7 @@ impl TaxiiFilter {
             // Clients send empty parameters for what they do not use.
             _ if value.is_empty() => {}
             "added_after" => self.after = self.after.max(parse_timestamp("added_after", value)?.into()),
-            "next" => self.after = self.after.max(parse_next(value)?),
+            "next" => self.after = self.after.max(parse_next_page_token(value)?),
             "limit" => self.limit = parse_limit(value)?.min(LIMIT_MAX),
             "match[id]" => self.ids.extend(values),
             "match[type]" => self.types.extend(values),
@@ -131,7 +131,7 @@ impl TaxiiFilter {
     }
 }
 
-fn parse_next(text: &str) -> Result<UnixMicros, HttpError> {
+fn parse_next_page_token(text: &str) -> Result<UnixMicros, HttpError> {
     UnixMicros::from_key(text)
         .ok_or_else(|| HttpError::bad_request("Invalid `next`: pass the value of the previous page."))
 }

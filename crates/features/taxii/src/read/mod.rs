@@ -61,7 +61,7 @@ impl StixRepository {
         }
     }
 
-    fn hint_key(&self, account: AccountId, id: &str) -> u64 {
+    fn hash_account_and_stix_id(&self, account: AccountId, id: &str) -> u64 {
         self.hasher.hash_one((account, id))
     }
 }

@@ -29,7 +29,7 @@ impl StixReadSession<'_> {
         };
 
         let (entitled, _) = self.partition_by_owner(others, |author| author.may_change(owner))?;
-        let is_served = publisher.may_change(owner) || self.any_holds_identical_copy(&entitled, object)?;
+        let is_served = publisher.may_change(owner) || self.any_document_has_identical_object(&entitled, object)?;
         Ok(if is_served { Some(entitled) } else { None })
     }
 
@@ -45,10 +45,10 @@ impl StixReadSession<'_> {
     }
 
     /// Whether the reader sees an id in a document of this owner.
-    pub(crate) fn can_see_copy(&mut self, id: &str, owner: Owner) -> Result<bool, StoreError> {
+    pub(crate) fn can_see_id_from_owner(&mut self, id: &str, owner: Owner) -> Result<bool, StoreError> {
         let holders = self.find_documents_with_id(id)?;
         for holder in self.partition_by_owner(holders, |by| by == owner)?.0.iter().take(COMPARED_MAX) {
-            if self.has_id(holder, id)? {
+            if self.document_contains_stix_id(holder, id)? {
                 return Ok(true);
             }
         }
@@ -79,14 +79,14 @@ impl StixReadSession<'_> {
         holders: &[Rc<VisibleDocument>],
     ) -> Result<Option<Owner>, StoreError> {
         let documents: Vec<_> = holders.iter().rev().map(|holder| holder.slot.document).collect();
-        let ranked = self.seniority.rank_by_seniority(element, &documents)?;
+        let ranked = self.seniority.sort_owners_by_first_arrival(element, &documents)?;
         let is_contested =
             ranked.iter().any(|(_, publisher)| ranked.first().is_some_and(|(_, first)| first != publisher));
 
         for (document, publisher) in ranked.into_iter().take(COMPARED_MAX) {
             let Some(holder) = holders.iter().find(|holder| holder.slot.document == document) else { continue };
             // The index also finds documents in which the id is hidden from the reader.
-            if !is_contested || self.has_id(holder, id)? {
+            if !is_contested || self.document_contains_stix_id(holder, id)? {
                 return Ok(Some(publisher));
             }
         }
@@ -109,11 +109,11 @@ impl StixReadSession<'_> {
         Ok((accepted, others))
     }
 
-    fn has_id(&mut self, holder: &VisibleDocument, id: &str) -> Result<bool, StoreError> {
+    fn document_contains_stix_id(&mut self, holder: &VisibleDocument, id: &str) -> Result<bool, StoreError> {
         Ok(self.open_document(holder)?.is_some_and(|document| document.find_versions(id).next().is_some()))
     }
 
-    fn any_holds_identical_copy(
+    fn any_document_has_identical_object(
         &mut self,
         holders: &[Rc<VisibleDocument>],
         object: &ServedStixObject,

@@ -136,7 +136,7 @@ impl StixReadSession<'_> {
             after = last.last;
             for (number, slot) in slots.iter().enumerate() {
                 let Some(holder) = self.find_visible_document(*slot)? else { continue };
-                if self.may_have_types(&holder, search.filter)? {
+                if self.may_contain_requested_types(&holder, search.filter)? {
                     self.fill_page_from_document(&holder, search)?;
                 }
                 if search.page.next.is_some() {
@@ -150,7 +150,7 @@ impl StixReadSession<'_> {
         let count = if search.filter.limit >= READ_AHEAD_LIMIT_MIN { READ_AHEAD_DOCUMENTS } else { 0 };
         for slot in following.iter().take(count) {
             let Some(holder) = self.find_visible_document(*slot)? else { continue };
-            if self.should_prefetch(&holder)? && self.may_have_types(&holder, search.filter)? {
+            if self.should_prefetch(&holder)? && self.may_contain_requested_types(&holder, search.filter)? {
                 search.page.to_prefetch.push(*slot);
             }
         }
@@ -206,7 +206,7 @@ impl StixReadSession<'_> {
     }
 
     /// Checks the index, to avoid opening a STIX document that has none of the requested types.
-    fn may_have_types(&self, holder: &VisibleDocument, filter: &TaxiiFilter) -> Result<bool, StoreError> {
+    fn may_contain_requested_types(&self, holder: &VisibleDocument, filter: &TaxiiFilter) -> Result<bool, StoreError> {
         // Marking definitions may be added when a document is served, so the index cannot rule them out.
         if filter.types.is_empty() || !holder.slot.is_stix || filter.types.contains("marking-definition") {
             return Ok(true);
@@ -231,7 +231,9 @@ impl StixReadSession<'_> {
         let uuid = slot.document;
         let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.find_versions(id));
         for (_, derived) in named.filter(|(_, object)| object.is_derived) {
-            self.library.hints.insert(self.library.hint_key(self.reader.principal().account, &derived.id), uuid);
+            self.library
+                .hints
+                .insert(self.library.hash_account_and_stix_id(self.reader.principal().account, &derived.id), uuid);
         }
     }
 
@@ -250,7 +252,7 @@ impl StixReadSession<'_> {
 
         // Every read of the most sensitive data (TLP:RED) must be logged.
         if has_red_object {
-            self.reader.record_access(AccessAction::Read, &holder.slot.document)?;
+            self.reader.write_access_log_entry(AccessAction::Read, &holder.slot.document)?;
         }
 
         // If the search has taken too long, end the page here and let the client ask for the rest.
@@ -312,7 +314,14 @@ impl StixReadSession<'_> {
 
             let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
             let others = documents.map(Vec::as_slice).unwrap_or_default();
-            if !self.should_serve_copy(holder, document, position, others, &filter.versions, collection)? {
+            if !self.should_serve_object_from_document(
+                holder,
+                document,
+                position,
+                others,
+                &filter.versions,
+                collection,
+            )? {
                 continue;
             }
 

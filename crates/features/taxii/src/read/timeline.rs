@@ -132,7 +132,7 @@ impl Timeline {
         }
 
         // Only for speed: load the rows of all changed documents in advance.
-        let slots = self.rows.prefetch(changed.iter().map(document_key));
+        let slots = self.rows.prefetch(changed.iter().map(slot_by_document_row_key));
         let mut seen = BTreeSet::new();
         let _prefetch = slots.and(self.access.prefetch_current_versions(&changed));
 
@@ -183,11 +183,11 @@ impl Timeline {
 
         // A slot is stored twice, by date and by document. Free the old date; a write of `None` deletes the row.
         if let Some(slot) = old_slot {
-            writes.push((date_key(&slot), None));
+            writes.push((slot_by_date_row_key(&slot), None));
         }
         let Some(live) = live else {
             // No version is left to serve.
-            writes.push((document_key(document), None));
+            writes.push((slot_by_document_row_key(document), None));
             return Ok(());
         };
 
@@ -238,7 +238,7 @@ impl Timeline {
     }
 
     pub(super) fn load_slot(&self, document: &ObjectUuid) -> Result<Option<TimelineSlot>, StoreError> {
-        self.load_row(&document_key(document))
+        self.load_row(&slot_by_document_row_key(document))
     }
 
     /// The first slots that end after a time.
@@ -258,15 +258,15 @@ impl Timeline {
 /// Adds to `writes` the rows that store a slot under its date and under its document.
 fn queue_slot_writes(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut TimelineWrites) {
     let row = codec::encode(slot);
-    writes.push((date_key(slot), Some(row.clone())));
-    writes.push((document_key(document), Some(row)));
+    writes.push((slot_by_date_row_key(slot), Some(row.clone())));
+    writes.push((slot_by_document_row_key(document), Some(row)));
 }
 
-fn date_key(slot: &TimelineSlot) -> String {
+fn slot_by_date_row_key(slot: &TimelineSlot) -> String {
     format!("{BY_DATE}{}", slot.last.to_key())
 }
 
-fn document_key(document: &ObjectUuid) -> String {
+fn slot_by_document_row_key(document: &ObjectUuid) -> String {
     format!("{BY_DOCUMENT}{}", document.hyphenated())
 }
 

@@ -67,7 +67,7 @@ impl TaxiiWriter {
         let (objects, failures) = envelope.partition_valid_objects(&requested);
         let mut validation = EnvelopeValidation { objects, failures, label };
         self.flag_new_ids(&mut validation.objects)?;
-        self.refuse_withdrawn(&reader, &mut validation)?;
+        self.refuse_withdrawn_or_erased_objects(&reader, &mut validation)?;
 
         // An object that would replace somebody else's hidden one is not refused, but sends the envelope to review.
         let needs_review = self.refuse_other_owners_objects(account, &reader, &mut validation)?;
@@ -122,7 +122,11 @@ impl TaxiiWriter {
     }
 
     /// Rejects objects that were erased or withdrawn, unless the account can still read them elsewhere.
-    fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut EnvelopeValidation<'_>) -> Result<()> {
+    fn refuse_withdrawn_or_erased_objects(
+        &self,
+        reader: &Reader<'_>,
+        admission: &mut EnvelopeValidation<'_>,
+    ) -> Result<()> {
         let mut causes = HashMap::new();
         let mut suspects = Vec::new();
         for (object, cause) in admission.objects.iter().zip(self.find_suppression_causes(&admission.objects)?) {
@@ -150,7 +154,7 @@ impl TaxiiWriter {
     ) -> Result<AddObjectsResult> {
         // Compare with what the hub has. `changed` holds the ids among `added` that have an earlier version.
         let objects = admission.objects.as_slice();
-        let statuses = self.compare_with_stored(reader, objects, admission.label.is_some())?;
+        let statuses = self.classify_new_changed_or_known(reader, objects, admission.label.is_some())?;
         let SortedObjects { added, known, changed } = partition_by_status(objects, &statuses);
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
@@ -199,7 +203,7 @@ impl TaxiiWriter {
         added: &[ObjectStatusDetail],
     ) -> Option<String> {
         let record = |document: &ObjectUuid| match reader.current_handle(document)? {
-            Some(_) => reader.record_access(AccessAction::Published, document),
+            Some(_) => reader.write_access_log_entry(AccessAction::Published, document),
             None => Ok(()),
         };
         if let Err(error) = record(&draft.uuid) {
@@ -207,7 +211,7 @@ impl TaxiiWriter {
         }
 
         let added = added.iter().map(|detail| detail.id.as_str()).collect();
-        let error = self.withdraw_superseded(author, reader, draft, changed, &added).err()?;
+        let error = self.withdraw_superseded_stix_versions(author, reader, draft, changed, &added).err()?;
         tracing::warn!(account = %author.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
         let cause = if error.kind == ErrorKind::Invalid { &error.message } else { "delete it" };
         Some(format!("An earlier version may still be served: {cause}."))
@@ -220,13 +224,13 @@ impl TaxiiWriter {
         objects: &[PostedObject<'e>],
         is_labelled: bool,
     ) -> Result<Vec<&'e str>, StoreError> {
-        let novelty = objects.iter().zip(self.compare_with_stored(reader, objects, is_labelled)?);
+        let novelty = objects.iter().zip(self.classify_new_changed_or_known(reader, objects, is_labelled)?);
         Ok(novelty.filter(|(_, novelty)| *novelty != PostedStatus::Known).map(|(object, _)| object.json).collect())
     }
 
     /// Returns for each posted object whether it is new, changes an object that the reader sees, or is identical to
     /// one.
-    fn compare_with_stored(
+    fn classify_new_changed_or_known(
         &self,
         reader: &Reader<'_>,
         objects: &[PostedObject<'_>],
@@ -244,7 +248,7 @@ impl TaxiiWriter {
             let holders =
                 if object.may_be_stored { documents_by_object.next().unwrap_or_default() } else { Vec::new() };
 
-            statuses.push(compare_with_holders(&mut session, object, &holders, is_labelled)?);
+            statuses.push(classify_object_against_stored_copies(&mut session, object, &holders, is_labelled)?);
         }
         Ok(statuses)
     }
@@ -285,7 +289,7 @@ fn has_identical_copy(document: &StixDocumentView, object: &PostedObject<'_>, is
         .any(|(_, copy)| is_same_object(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default))
 }
 
-pub(super) fn is_definition(id: &str) -> bool {
+pub(super) fn is_marking_or_extension_definition(id: &str) -> bool {
     id.contains("-definition--")
 }
 
@@ -310,7 +314,7 @@ fn is_same_object(posted: &str, stored: &str, is_labelled: bool) -> bool {
 }
 
 /// Compares a posted object with its copies in `holders`, the stored documents that may have its id.
-fn compare_with_holders(
+fn classify_object_against_stored_copies(
     session: &mut StixReadSession<'_>,
     object: &PostedObject<'_>,
     holders: &[Rc<VisibleDocument>],

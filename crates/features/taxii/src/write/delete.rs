@@ -48,18 +48,18 @@ struct Successors<'a> {
 }
 
 impl Successors<'_> {
-    fn restricts_any(&self, earlier: &OwnedStixDocument) -> bool {
-        earlier.visible.objects.iter().any(|old| self.restricts(earlier, old))
+    fn raises_tlp_of_any_object(&self, earlier: &OwnedStixDocument) -> bool {
+        earlier.visible.objects.iter().any(|old| self.raises_tlp_of_object(earlier, old))
     }
 
     /// Whether `old`, an object of `earlier`, now has a stricter TLP.
-    fn restricts(&self, earlier: &OwnedStixDocument, old: &ServedStixObject) -> bool {
+    fn raises_tlp_of_object(&self, earlier: &OwnedStixDocument, old: &ServedStixObject) -> bool {
         self.has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
             && !parse_stix_uuid(&old.id).is_some_and(|id| self.unaffected.contains(&(earlier.uuid, id)))
     }
 
-    fn corrects(&self, old: &ServedStixObject) -> bool {
-        self.has_successor(old, is_corrected)
+    fn revokes_or_corrects_indicator(&self, old: &ServedStixObject) -> bool {
+        self.has_successor(old, is_indicator_revoked_or_corrected)
     }
 
     fn has_successor(&self, old: &ServedStixObject, test: fn(&ServedStixObject, &ServedStixObject) -> bool) -> bool {
@@ -104,7 +104,7 @@ impl TaxiiWriter {
     /// corrects. If an indicator is reposted as confidential, say, its public version must go. The hub does this
     /// itself between published documents, so this only matters while either is pending: awaiting review or a
     /// publishing delay. `added` has the ids that `new` adds, and `changed` those of them with a stored version.
-    pub(super) fn withdraw_superseded(
+    pub(super) fn withdraw_superseded_stix_versions(
         &self,
         account: &Account,
         reader: &Reader<'_>,
@@ -133,20 +133,23 @@ impl TaxiiWriter {
 
         // An earlier copy is unaffected if the new one is stricter only by inheritance, as from a report that
         // contains it.
-        let successors =
-            Successors { document: &marked, ids: added, unaffected: self.find_unaffected_copies(new, &earlier)? };
-        self.remove_superseded(account, &earlier, &successors)
+        let successors = Successors {
+            document: &marked,
+            ids: added,
+            unaffected: self.find_copies_keeping_their_marking(new, &earlier)?,
+        };
+        self.remove_restricted_or_corrected_objects(account, &earlier, &successors)
     }
 
     /// Removes from the `earlier` documents the objects that `successors` restrict or correct.
-    fn remove_superseded(
+    fn remove_restricted_or_corrected_objects(
         &self,
         account: &Account,
         earlier: &[OwnedStixDocument],
         successors: &Successors<'_>,
     ) -> Result<()> {
         // A stricter TLP is the graver reason, so it decides the class of all withdrawals.
-        let has_stricter_tlp = earlier.iter().any(|document| successors.restricts_any(document));
+        let has_stricter_tlp = earlier.iter().any(|document| successors.raises_tlp_of_any_object(document));
         let (class, reason) = if has_stricter_tlp {
             (Class::SourceProtection, "an object got a stricter TLP over TAXII")
         } else {
@@ -154,14 +157,14 @@ impl TaxiiWriter {
         };
 
         let is_superseded = |document: &OwnedStixDocument, old: &ServedStixObject| {
-            successors.restricts(document, old) || successors.corrects(old)
+            successors.raises_tlp_of_object(document, old) || successors.revokes_or_corrects_indicator(old)
         };
         self.remove_objects(account, earlier, is_superseded, class, reason)?;
         Ok(())
     }
 
     /// The (document, id) pairs of earlier copies that keep their marking, because the new copy's marking is only inherited.
-    fn find_unaffected_copies(
+    fn find_copies_keeping_their_marking(
         &self,
         new: &DraftBundle,
         earlier: &[OwnedStixDocument],
@@ -292,7 +295,7 @@ impl TaxiiWriter {
     ) -> Result<()> {
         // Store the remainder before the original goes, so that a failure loses no object.
         if let Some(remainder) = remainder {
-            let release = self.choose_remainder_release(account, document)?;
+            let release = self.release_mode_for_remaining_objects(account, document)?;
             self.publish_or_submit(account, document.owner, remainder, release)?;
         }
 
@@ -305,7 +308,11 @@ impl TaxiiWriter {
 
     /// Decides how the remainder of `document` is released. If an operator chose the original recipients, it needs
     /// review again.
-    fn choose_remainder_release(&self, account: &Account, document: &OwnedStixDocument) -> Result<BundleReleaseMode> {
+    fn release_mode_for_remaining_objects(
+        &self,
+        account: &Account,
+        document: &OwnedStixDocument,
+    ) -> Result<BundleReleaseMode> {
         Ok(match document.pending {
             None if account.publishes && !self.publisher.has_named_recipients(&document.uuid)? => {
                 BundleReleaseMode::AtOnce
@@ -390,7 +397,7 @@ fn is_among_versions(json: &str, versions: &BTreeSet<(&str, Option<&str>)>) -> b
 }
 
 /// Whether a later version of an indicator revokes it, changes its pattern, or ends its validity earlier.
-fn is_corrected(old: &ServedStixObject, new: &ServedStixObject) -> bool {
+fn is_indicator_revoked_or_corrected(old: &ServedStixObject, new: &ServedStixObject) -> bool {
     #[derive(serde::Deserialize)]
     struct Indicator {
         pattern: String,

@@ -8,7 +8,7 @@ use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ErrorKind;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::add::{is_definition, is_invalid_input_error};
+use super::add::{is_invalid_input_error, is_marking_or_extension_definition};
 use super::envelope::{EnvelopeValidation, PostedObject};
 use super::{Result, TaxiiWriter};
 use crate::read::{ServedStixObject, StixDocumentView, StixReadSession};
@@ -48,7 +48,7 @@ impl TaxiiWriter {
 
             // Reject openly if that reveals nothing: the account can see the other object, or it is the hub's own
             // poller, whose results only operators see.
-            if account.is_connector() || session.can_see_copy(&conflict.id, conflict.owner)? {
+            if account.is_connector() || session.can_see_id_from_owner(&conflict.id, conflict.owner)? {
                 foreign_ids.insert(conflict.id);
             } else {
                 replaces_hidden |= conflict.is_superseded;
@@ -139,5 +139,6 @@ impl TaxiiWriter {
 /// Returns whether an object is marked less strictly than the same version in `before`.
 fn has_weaker_marking(object: &ServedStixObject, before: &StixDocumentView) -> bool {
     let mut earlier = before.find_versions(&object.id).filter(|(_, earlier)| earlier.version == object.version);
-    !is_definition(&object.id) && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
+    !is_marking_or_extension_definition(&object.id)
+        && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
 }

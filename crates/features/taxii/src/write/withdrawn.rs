@@ -7,7 +7,7 @@ use cresset_interop::stix::StixFormat;
 use cresset_provenance::StoreError;
 use uuid::Uuid;
 
-use super::add::is_definition;
+use super::add::is_marking_or_extension_definition;
 use super::envelope::PostedObject;
 use super::{StixVersionHash, TaxiiWriter};
 
@@ -19,11 +19,11 @@ impl TaxiiWriter {
         &self,
         objects: &[PostedObject<'_>],
     ) -> Result<Vec<Option<String>>, StoreError> {
-        let mut screening = self.publisher.suppressions().start_screening()?;
+        let mut screening = self.publisher.suppressions().create_screener_unless_list_empty()?;
         let destroyed = self.load_legacy_fingerprints()?;
         let cause = |object: &PostedObject<'_>| {
             // Never suppress definition objects, because every producer uses the same ones.
-            if is_definition(&object.detail.id) {
+            if is_marking_or_extension_definition(&object.detail.id) {
                 return Ok(None);
             }
             if !destroyed.is_empty() && destroyed.contains(&hash_stix_version(object.json)) {

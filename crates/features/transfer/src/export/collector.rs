@@ -203,7 +203,7 @@ impl ExportCollector<'_, '_> {
 
         // Content that does not fit is postponed to the next file.
         let has_room = match examined.offer {
-            Some(offer) if entry.needs_view(&offer.disclosure) => {
+            Some(offer) if entry.should_send_object_view(&offer.disclosure) => {
                 self.add_or_postpone_offer(uuid, &mut entry, offer)?
             }
             _ => true,
@@ -217,8 +217,11 @@ impl ExportCollector<'_, '_> {
         // After a restore, the receiver may hold a version that the ledger has no record of.
         let mut delivered = old.delivered.clone();
         if let Some(lost) = self.ledger.state.lost
-            && let Some(version) =
-                self.reader.find_possibly_delivered_version(uuid, &delivered, lost.published_until())?
+            && let Some(version) = self.reader.find_possibly_delivered_version(
+                uuid,
+                &delivered,
+                lost.latest_possible_publication_time(),
+            )?
         {
             delivered.record_transfer(version);
         }
@@ -266,7 +269,7 @@ impl ExportCollector<'_, '_> {
 
         let receiver_has_older =
             entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version);
-        let outcome = if self.membership.admits_from(&offer.handle.origin) {
+        let outcome = if self.membership.admits_objects_from_hub(&offer.handle.origin) {
             self.add_object(&offer)?
         } else if receiver_has_older {
             AddObjectOutcome::Withheld
@@ -328,7 +331,8 @@ impl ExportCollector<'_, '_> {
         // The proof needs the publisher's signature over that log entry (a checkpoint), and there may be none yet.
         let mut origin_proof = None;
         if let Some(published) = publication {
-            origin_proof = self.checkpoints.prove_leaf(published.log, published.index, published.opening)?;
+            origin_proof =
+                self.checkpoints.load_leaf_and_add_checkpoint(published.log, published.index, published.opening)?;
             if origin_proof.is_none() {
                 return Ok(AddObjectOutcome::NotYet);
             }
@@ -392,7 +396,7 @@ impl ExportCollector<'_, '_> {
 
 /// Whether the offered content and all of these withdrawals have been sent already.
 fn is_up_to_date(old: &ExportEntry, offer: Option<&TransferOffer>, withdrawals: &[SentWithdrawal]) -> bool {
-    let has_new_content = offer.is_some_and(|offer| old.needs_view(&offer.disclosure));
+    let has_new_content = offer.is_some_and(|offer| old.should_send_object_view(&offer.disclosure));
     let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.has_covering_withdrawal(withdrawal));
     !has_new_content && !has_new_withdrawal
 }

@@ -69,7 +69,7 @@ impl ExportEntry {
     }
 
     /// Whether the receiver lacks this view (the disclosed parts of one object version) and would accept it.
-    pub(super) fn needs_view(&self, view: &TransferDisclosure) -> bool {
+    pub(super) fn should_send_object_view(&self, view: &TransferDisclosure) -> bool {
         // After a withdrawal for personal data or by legal order, the receiver never accepts any part of that version again.
         let bars = |known: &SentWithdrawal| {
             known.version >= view.version && matches!(known.class.0, Class::PersonalData | Class::LegalOrder)

@@ -190,7 +190,7 @@ impl ExportJob {
 
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
         directory.check_exists()?;
-        if let Some(progress) = self.postpone_or_recover_ledger(memory, ledger, &directory)? {
+        if let Some(progress) = self.postpone_export_or_recover_ledger(memory, ledger, &directory)? {
             return Ok(progress);
         }
 
@@ -234,7 +234,7 @@ impl ExportJob {
     }
 
     /// Returns how a step ends that cannot write a file yet, or `None` once the log and the ledger are ready.
-    fn postpone_or_recover_ledger(
+    fn postpone_export_or_recover_ledger(
         &self,
         memory: &mut TransientExportState,
         ledger: &mut ExportLedger,
@@ -250,7 +250,7 @@ impl ExportJob {
 
         // A restore may have rolled the ledger back, and a file number must never be used twice. So after each start,
         // first bring the ledger up to date from the log, one page for each step.
-        memory.is_recovered = recovery::replay_next_page(ledger, &self.log, directory)?;
+        memory.is_recovered = recovery::replay_log_page_into_ledger(ledger, &self.log, directory)?;
         Ok(Some(StepProgress::More))
     }
 

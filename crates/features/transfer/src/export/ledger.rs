@@ -82,7 +82,7 @@ pub(super) struct UnrecordedPeriod {
 
 impl UnrecordedPeriod {
     /// The latest possible publication time, by the origin's clock, of an object in the unrecorded files.
-    pub(super) fn published_until(self) -> UnixSeconds {
+    pub(super) fn latest_possible_publication_time(self) -> UnixSeconds {
         UnixSeconds(self.until.0.saturating_add(CLOCK_SKEW_SECONDS_MAX))
     }
 }

@@ -35,7 +35,7 @@ impl TransferNotices {
         ledger: &ExportLedger,
     ) -> Result<(), StoreError> {
         self.refresh_suspensions(log);
-        self.refresh_blind_withdrawals(withdrawals, ledger)
+        self.refresh_digest_only_withdrawals(withdrawals, ledger)
     }
 
     /// Collects the suspensions that are about this hub.
@@ -50,7 +50,7 @@ impl TransferNotices {
     }
 
     /// Collects withdrawals that name objects only by digest, if a restore has lost the record of what was sent.
-    fn refresh_blind_withdrawals(
+    fn refresh_digest_only_withdrawals(
         &mut self,
         withdrawals: &Withdrawals,
         ledger: &ExportLedger,
@@ -60,9 +60,11 @@ impl TransferNotices {
             && revision != self.revision
         {
             let since = UnixSeconds(lost.from.0.saturating_sub(WITHDRAWAL_DELAY_S));
-            let blind = withdrawals.list_untracked_withdrawals(since, lost.published_until(), |copy| {
-                Ok(ledger.load_entry(&copy.uuid)?.delivered.may_include_version(copy.version))
-            })?;
+            let blind = withdrawals.list_withdrawals_of_untracked_copies(
+                since,
+                lost.latest_possible_publication_time(),
+                |copy| Ok(ledger.load_entry(&copy.uuid)?.delivered.may_include_version(copy.version)),
+            )?;
             self.are_unsent |= blind != self.blind;
             self.blind = blind;
             self.revision = revision;

@@ -23,7 +23,7 @@ const PAGE: usize = 4_096;
 /// Rebuilds the ledger, the record of files sent to another consortium, from this hub's log. Restoring a backup
 /// rolls the ledger back, whereas the log is recovered from other hubs. Each call replays one page of log entries
 /// (leaves), and returns whether the ledger has caught up. The start-up check must have found the log up to date.
-pub(super) fn replay_next_page(
+pub(super) fn replay_log_page_into_ledger(
     ledger: &mut ExportLedger,
     local: &LocalLog,
     directory: &ExportDirectory<'_>,
@@ -34,7 +34,7 @@ pub(super) fn replay_next_page(
 
     // Continue where the last call stopped. A log that this store lacks counts as empty.
     let (log, from) = ledger.state.logged.unwrap_or((first_log, LeafIndex(0)));
-    let leaves_read = match replay_leaves(ledger, local, &directory.receiver, &log, from) {
+    let leaves_read = match replay_logged_transfer_files(ledger, local, &directory.receiver, &log, from) {
         Err(StoreError::UnknownLog { .. }) => 0,
         result => result?,
     };
@@ -86,7 +86,7 @@ fn schedule_resend_of_unrecorded_files(state: &mut ExportState, local: &LocalLog
 /// Reads one page of this hub's `log` from the index `from`, and adds each transfer file for `receiver` that it
 /// records to the ledger of sent files. After a restore from backup, this keeps a file number from being used
 /// twice. Returns how many leaves (log entries) were read; less than a page means the end of the log.
-fn replay_leaves(
+fn replay_logged_transfer_files(
     ledger: &mut ExportLedger,
     local: &LocalLog,
     receiver: &ReceivingHub,

@@ -58,7 +58,7 @@ impl TransferFileWriter<'_> {
 
         // Reserve the disk space before the number is used.
         let partial = reserve_file(directory, number, bytes)?;
-        let mut on_success = commit_as_lost(ledger, number)?;
+        let mut on_success = commit_ledger_assuming_file_lost(ledger, number)?;
 
         // The file contains proofs that it was logged, so log it first. If that fails, note the log's size, so that no
         // retry adds more records until these are signed.
@@ -139,7 +139,7 @@ fn reserve_file(directory: &ExportDirectory<'_>, number: u64, bytes: u64) -> Res
 }
 
 /// Commits the ledger as if file `number` had been written and lost. Returns the state without that loss.
-fn commit_as_lost(ledger: &mut ExportLedger, number: u64) -> Result<ExportState, StoreError> {
+fn commit_ledger_assuming_file_lost(ledger: &mut ExportLedger, number: u64) -> Result<ExportState, StoreError> {
     ledger.state.number = number;
     ledger.state.accounted = number;
     let on_success = ledger.state.clone();

@@ -53,9 +53,9 @@ impl Importer<'_> {
         }
 
         // Each sender numbers its files, which tells a new or missing file from a duplicate.
-        let is_needed = sender.numbering.register_file_if_needed(number, file.time.0);
+        let is_needed = sender.numbering.mark_missing_unless_imported(number, file.time.0);
         let mut changes =
-            if is_needed { self.retain_applicable_items(&mut file, sender)? } else { ImportChanges::default() };
+            if is_needed { self.convert_and_filter_file_items(&mut file, sender)? } else { ImportChanges::default() };
 
         // Even a duplicate can bring rosters and suspensions. A new file is stored as missing until its items are
         // applied, so that a crash leaves a gap for a resend to fill.
@@ -71,7 +71,7 @@ impl Importer<'_> {
     }
 
     /// Reduces a new file to the items that are to be applied, and returns the records to store for them.
-    fn retain_applicable_items(
+    fn convert_and_filter_file_items(
         &self,
         file: &mut Transfer,
         sender: &mut SenderState,
@@ -302,12 +302,12 @@ impl Importer<'_> {
             return Err(retryable_error_from_cause(&cause));
         }
         for (uuid, cause) in skipped {
-            self.record_skipped(state, SkippedObject { uuid: uuid.hyphenated(), file: file_number, cause });
+            self.record_skipped_object(state, SkippedObject { uuid: uuid.hyphenated(), file: file_number, cause });
         }
         Ok(())
     }
 
-    fn record_skipped(&self, state: &mut PartnerImportState, object: SkippedObject) {
+    fn record_skipped_object(&self, state: &mut PartnerImportState, object: SkippedObject) {
         let partner = self.agreement.partner.name.as_str();
         let SkippedObject { uuid, file, cause } = &object;
         tracing::warn!(partner, file, uuid, cause, "skipped an object in a transfer file");

@@ -19,7 +19,7 @@ pub(super) fn resolve_withdrawals_and_filter_objects(
 ) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
     resolve_withdrawals_by_digest(store, file, position, &mut changed)?;
-    record_or_drop_arrivals(store, file, position, &mut changed)?;
+    record_objects_and_drop_superseded(store, file, position, &mut changed)?;
     Ok(changed)
 }
 
@@ -57,7 +57,7 @@ fn resolve_withdrawals_by_digest(
 }
 
 /// Keeps each object and records its digest, unless a later file has already withdrawn or delivered it.
-fn record_or_drop_arrivals(
+fn record_objects_and_drop_superseded(
     store: &PartnerStore,
     file: &mut Transfer,
     position: FilePosition,

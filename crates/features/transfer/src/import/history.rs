@@ -33,7 +33,7 @@ impl FilePosition {
     }
 
     /// Whether all files from this one up to, but excluding, `later` were imported.
-    fn is_complete_until(&self, later: &Self, numbering: &FileNumbering) -> bool {
+    fn are_all_files_imported_until(&self, later: &Self, numbering: &FileNumbering) -> bool {
         let is_same_run = (self.sender, self.run) == (later.sender, later.run);
         is_same_run && self.number < later.number && !numbering.is_any_missing(self.number..=later.number - 1)
     }
@@ -83,13 +83,13 @@ impl ObjectImportHistory {
         withdrawal: &Withdrawal,
         numbering: &FileNumbering,
     ) -> Option<ObjectVersion> {
-        if self.is_repeat(position, withdrawal, numbering) {
+        if self.is_repeated_withdrawal(position, withdrawal, numbering) {
             return None;
         }
 
         // A version that a later file has sent stays, so withdraw only those below it.
         let mut highest = withdrawal.version;
-        if let Some((view_file, view_version)) = self.find_covered_view(withdrawal)
+        if let Some((view_file, view_version)) = self.find_version_covered_by_withdrawal(withdrawal)
             && view_file.is_after(&position)
         {
             highest = ObjectVersion(view_version.0.checked_sub(1)?);
@@ -100,17 +100,22 @@ impl ObjectImportHistory {
     }
 
     /// Returns the version that was last sent and its file, if the withdrawal covers that version.
-    fn find_covered_view(&self, withdrawal: &Withdrawal) -> Option<(FilePosition, ObjectVersion)> {
+    fn find_version_covered_by_withdrawal(&self, withdrawal: &Withdrawal) -> Option<(FilePosition, ObjectVersion)> {
         self.view.filter(|(_, version)| *version <= withdrawal.version)
     }
 
     /// Whether the withdrawal is known, and the object was not sent again since, nor may have been in a missing file.
-    fn is_repeat(&self, position: FilePosition, withdrawal: &Withdrawal, numbering: &FileNumbering) -> bool {
-        let covered_view = self.find_covered_view(withdrawal);
+    fn is_repeated_withdrawal(
+        &self,
+        position: FilePosition,
+        withdrawal: &Withdrawal,
+        numbering: &FileNumbering,
+    ) -> bool {
+        let covered_view = self.find_version_covered_by_withdrawal(withdrawal);
         self.withdrawals.iter().any(|(file, version, code)| {
             let is_same = *version == withdrawal.version && *code == withdrawal.class;
             let was_sent_again = covered_view.is_some_and(|(view_file, _)| !file.is_after(&view_file));
-            is_same && !was_sent_again && file.is_complete_until(&position, numbering)
+            is_same && !was_sent_again && file.are_all_files_imported_until(&position, numbering)
         })
     }
 

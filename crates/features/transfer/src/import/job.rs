@@ -135,7 +135,7 @@ impl ImportJob {
 
         let listing = self.list_and_prune_files(&mut work.directory, &store, &mut state, now)?;
         self.update_status(&store, &state, work)?;
-        self.check_not_stopped(&state)?;
+        self.check_no_unresolved_log_fork(&state)?;
         if listing.due.is_empty() {
             // Report a missing key even before the first file arrives.
             self.key.check_exists()?;
@@ -185,7 +185,7 @@ impl ImportJob {
             // The file may have revealed a fork, two conflicting histories of a partner's log, which stops the import.
             let state = store.load_state()?;
             self.update_status(store, &state, work)?;
-            self.check_not_stopped(&state)?;
+            self.check_no_unresolved_log_fork(&state)?;
         }
 
         Ok(if backlog < listing.files { StepProgress::More } else { StepProgress::Idle })
@@ -249,7 +249,7 @@ impl ImportJob {
             // The partner has signed two conflicting histories of a log. Recording that stops the import, and the file
             // is kept as evidence.
             Err(FileError::TwoHistories { log, origin, size }) => {
-                let root = format_known_root(&heads, &log);
+                let root = format_last_checkpoint_root_hash(&heads, &log);
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
                 let fork = PartnerLogFork { origin, log, size: size.0, root, file, time: now.0, resumed: None };
@@ -269,7 +269,7 @@ impl ImportJob {
         fork: PartnerLogFork,
     ) -> Result<bool, ServiceError> {
         let evidence_name = fork.file.clone();
-        self.record_and_rename(work, store, (name, &evidence_name), |state| {
+        self.save_state_and_rename_file(work, store, (name, &evidence_name), |state| {
             push_evicting_oldest(&mut state.forks, fork, LISTED_MAX)
         })
     }
@@ -349,14 +349,14 @@ impl ImportJob {
         let file = format!("{name}{SET_ASIDE}");
         let refusal =
             RejectedFile { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
-        self.record_and_rename(work, store, (name, &file), |state| {
+        self.save_state_and_rename_file(work, store, (name, &file), |state| {
             state.set_aside.retain(|earlier| earlier.file != file);
             push_evicting_oldest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
         })
     }
 
     /// Records the reason and then renames the file. After a crash in between, the file is checked again.
-    fn record_and_rename(
+    fn save_state_and_rename_file(
         &self,
         work: &mut ImportWorkState,
         store: &PartnerStore,
@@ -371,7 +371,7 @@ impl ImportJob {
         Ok(renamed.inspect_err(|error| tracing::warn!(file = name, %error, "cannot rename a transfer file")).is_ok())
     }
 
-    fn check_not_stopped(&self, state: &PartnerImportState) -> Result<(), ServiceError> {
+    fn check_no_unresolved_log_fork(&self, state: &PartnerImportState) -> Result<(), ServiceError> {
         let Some(fork) = state.forks.last().filter(|fork| fork.resumed.is_none()) else { return Ok(()) };
         let message = format!("the import is stopped: log `{}` has two histories, see `{}`", fork.origin, fork.file);
         Err(ServiceError::integrity_error(message).with_hint(format!(
@@ -452,7 +452,7 @@ impl ImportJob {
 }
 
 /// Formats the root hash of the last known checkpoint of `log`. The text is empty if there is none.
-fn format_known_root(heads: &PartnerLogHeads, log: &LogId) -> String {
+fn format_last_checkpoint_root_hash(heads: &PartnerLogHeads, log: &LogId) -> String {
     let known_head = heads.all().iter().find(|head| head.log == *log);
     known_head.map(|head| head.root.to_string()).unwrap_or_default()
 }

@@ -67,10 +67,10 @@ impl PartnerMembers {
         self.roster = Some((newest.version(), newest.digest()));
 
         // Start from the stored suspensions that are still valid. Try every new one; `and` keeps the first error.
-        let mut suspensions = self.reverify_stored(chain);
+        let mut suspensions = self.reverify_stored_suspensions(chain);
         let mut outcome = Ok(());
         for statement in statements.iter().filter(|statement| !self.statements.contains(statement)) {
-            outcome = outcome.and(verify_and_accept(&mut suspensions, statement, chain, now));
+            outcome = outcome.and(verify_and_add_suspension(&mut suspensions, statement, chain, now));
         }
 
         // Forget old suspensions, and derive the exclusions from the rest.
@@ -81,11 +81,11 @@ impl PartnerMembers {
     }
 
     /// Returns the stored suspensions that are still valid under this roster chain.
-    fn reverify_stored(&self, chain: &RosterChain) -> Suspensions {
+    fn reverify_stored_suspensions(&self, chain: &RosterChain) -> Suspensions {
         let mut suspensions = Suspensions::new();
         for stored in &self.statements {
             // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
-            if let Err(error) = verify_and_accept(&mut suspensions, stored, chain, UnixSeconds(u64::MAX)) {
+            if let Err(error) = verify_and_add_suspension(&mut suspensions, stored, chain, UnixSeconds(u64::MAX)) {
                 tracing::info!(%error, "a partner's suspension is no longer valid");
             }
         }
@@ -94,7 +94,7 @@ impl PartnerMembers {
 }
 
 /// Verifies a suspension against the partner's rosters, and adds it.
-fn verify_and_accept(
+fn verify_and_add_suspension(
     suspensions: &mut Suspensions,
     statement: &SignedSuspension,
     chain: &RosterChain,

@@ -23,7 +23,7 @@ pub(super) struct FileNumbering {
 
 impl FileNumbering {
     /// Registers a file as missing until [`Self::mark_imported`] covers its number. Returns `false` if the file is not needed.
-    pub(super) fn register_file_if_needed(&mut self, number: u64, time: u64) -> bool {
+    pub(super) fn mark_missing_unless_imported(&mut self, number: u64, time: u64) -> bool {
         // The file is from before the sender last restarted its numbering.
         if time < self.began {
             return false;
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     fn import(numbering: &mut FileNumbering, number: u64, time: u64) -> bool {
-        let is_needed = numbering.register_file_if_needed(number, time);
+        let is_needed = numbering.mark_missing_unless_imported(number, time);
         if is_needed {
             numbering.mark_imported(number..=number);
         }
@@ -139,9 +139,9 @@ mod tests {
     fn a_file_stays_needed_until_it_is_imported() {
         let mut numbering = FileNumbering::default();
         assert!(
-            numbering.register_file_if_needed(1, 1)
-                && numbering.register_file_if_needed(2, 2)
-                && numbering.register_file_if_needed(1, 1)
+            numbering.mark_missing_unless_imported(1, 1)
+                && numbering.mark_missing_unless_imported(2, 2)
+                && numbering.mark_missing_unless_imported(1, 1)
         );
         assert_eq!((numbering.gaps, numbering.run), (vec![(1, 2)], 0));
     }

@@ -45,7 +45,7 @@ impl ImportJob {
         let chain = if suspension.is_some() {
             stored_chain.ok_or_else(|| self.invalid_roster_error(&"the partner's roster has not arrived"))?
         } else {
-            self.extend_chain(stored_chain, &store.partner, bytes, now)?
+            self.verify_and_append_rosters(stored_chain, &store.partner, bytes, now)?
         };
 
         // Work out which of the partner's hubs are now excluded, and store that with the chain.
@@ -66,7 +66,7 @@ impl ImportJob {
     }
 
     /// Verifies a roster file and adds its rosters to `chain`. Without a chain, the file must hold all of `partner`'s.
-    fn extend_chain(
+    fn verify_and_append_rosters(
         &self,
         chain: Option<RosterChain>,
         partner: &ConsortiumId,

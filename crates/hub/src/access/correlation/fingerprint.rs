@@ -125,7 +125,7 @@ impl FingerprintBuilder {
         self.keys.dedup_by_key(|(key, _)| *key);
 
         FeatureFingerprint {
-            counts: count_relating_features(&self.keys),
+            counts: count_correlatable_features_per_kind(&self.keys),
             keys: self.keys.into(),
             vulnerabilities: self.vulnerabilities.len(),
             names: self.names,
@@ -166,12 +166,12 @@ impl FeatureFingerprint {
     }
 
     /// Whether the object has a feature, and may be related by it.
-    pub(super) fn can_relate_by(&self, key: &FeatureKey) -> bool {
+    pub(super) fn has_correlatable_feature(&self, key: &FeatureKey) -> bool {
         find_by_key(&self.keys, key).is_some_and(|effect| effect != OccurrenceEffect::Counts)
     }
 
     /// Whether the object has a value only in prose, or as the host of a URL.
-    pub(super) fn has_only_incidentally(&self, value: &Observable) -> bool {
+    pub(super) fn has_only_indirect_mention(&self, value: &Observable) -> bool {
         find_by_key(&self.keys, &FeatureKey::from_feature(&ObjectFeature::Value(value.clone())))
             == Some(OccurrenceEffect::Supports)
     }
@@ -188,7 +188,7 @@ impl FeatureFingerprint {
 }
 
 /// For each kind in the sorted `keys`, the number of features that can relate objects.
-fn count_relating_features(keys: &[(FeatureKey, OccurrenceEffect)]) -> Box<[(Option<TopicKind>, usize)]> {
+fn count_correlatable_features_per_kind(keys: &[(FeatureKey, OccurrenceEffect)]) -> Box<[(Option<TopicKind>, usize)]> {
     let mut counts = Vec::new();
     for same_kind in keys.chunk_by(|(one, _), (other, _)| one.kind == other.kind) {
         let Some((first, _)) = same_kind.first() else { continue };

@@ -58,12 +58,12 @@ impl FeatureHolders {
         let candidates = catalog.find_rare_term_candidates(&terms, COMMON_ABOVE)?;
 
         // Values with few candidates in the index: examine all their candidates together.
-        found.tally_candidates(reader, collect_other_objects(candidates.iter().flatten().flatten(), subject))?;
+        found.tally_candidates(reader, collect_uuids_except_subject(candidates.iter().flatten().flatten(), subject))?;
 
         // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
         for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
             if value_candidates.is_none() && found.count_remaining_until_common(number) > 0 {
-                found.scan_until_common(reader, number, term)?;
+                found.tally_feature_until_common(reader, number, term)?;
             }
         }
 
@@ -92,7 +92,7 @@ impl FeatureHolders {
     }
 
     /// Per feature, the number of objects that have it (including the subject) and the related holders; `None` if common.
-    pub(super) fn tallies_if_rare(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
+    pub(super) fn list_rare_feature_tallies(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
         self.tallies
             .iter()
             .map(|tally| (tally.others < COMMON_ABOVE).then_some((tally.others + 1, tally.related.as_slice())))
@@ -107,7 +107,12 @@ impl FeatureHolders {
         self.tallies.get(number).map_or(0, |tally| COMMON_ABOVE.saturating_sub(tally.others))
     }
 
-    fn scan_until_common(&mut self, reader: &Reader<'_>, number: usize, term: SearchTerm) -> Result<(), StoreError> {
+    fn tally_feature_until_common(
+        &mut self,
+        reader: &Reader<'_>,
+        number: usize,
+        term: SearchTerm,
+    ) -> Result<(), StoreError> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         let mut batch = Vec::new();
         for handle in reader.scan_candidates(&query) {
@@ -138,14 +143,18 @@ impl FeatureHolders {
                     let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
                     self.tally_fingerprint(object, Arc::new(compute_fingerprint(reader, &authorised)));
                 }
-                None => self.tally_skipped_object(reader, handle)?,
+                None => self.tally_object_via_cached_fingerprint(reader, handle)?,
             }
         }
         Ok(())
     }
 
     /// Counts an object that the batch did not open. Large objects are slow to open, so the fingerprint is cached.
-    fn tally_skipped_object(&mut self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<(), StoreError> {
+    fn tally_object_via_cached_fingerprint(
+        &mut self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+    ) -> Result<(), StoreError> {
         let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(()) };
         let fingerprint = reader.derive_cached(handle, |authorised| Some(compute_fingerprint(reader, &authorised)))?;
         if let Some(fingerprint) = fingerprint {
@@ -171,7 +180,7 @@ impl FeatureHolders {
 }
 
 /// The distinct candidates other than `subject`.
-fn collect_other_objects<'a>(
+fn collect_uuids_except_subject<'a>(
     candidates: impl Iterator<Item = &'a ObjectUuid>,
     subject: ObjectUuid,
 ) -> BTreeSet<ObjectUuid> {

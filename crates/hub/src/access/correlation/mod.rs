@@ -108,7 +108,7 @@ struct Ranker<'a> {
 
 impl Ranker<'_> {
     /// Ranks the candidates that are related to the subject, and drops the others.
-    fn rank_best_first<'c>(
+    fn rank_related_candidates<'c>(
         &self,
         candidates: Vec<Candidate<'c>>,
         compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
@@ -164,7 +164,7 @@ impl Candidate<'_> {
     /// Adds those of the subject's topics that the object states, and returns all that the two share.
     fn record_and_list_shared_topics<'t>(&mut self, topics: &[SubjectTopic<'t>]) -> Vec<&'t Topic> {
         for (number, topic) in topics.iter().enumerate() {
-            if topic.keys.iter().any(|key| self.holder.signature.can_relate_by(key)) {
+            if topic.keys.iter().any(|key| self.holder.signature.has_correlatable_feature(key)) {
                 self.topics.push(number);
             }
         }
@@ -227,16 +227,16 @@ impl Reader<'_> {
         // Rank each by what it shares with the subject, and drop those that share too little.
         let topics = list_subject_topics(&names, &selection);
         let ranker = Ranker { subject, fingerprint: &own, topics: &topics, guard };
-        let ranked = ranker.rank_best_first(merge_candidates(values, &by_value, &by_name), compare);
+        let ranked = ranker.rank_related_candidates(merge_candidates(values, &by_value, &by_name), compare);
 
         // Return the best hits, with counts that tell the user how complete the search was.
         let total = ranked.len();
         Ok(Correlation {
-            hits: build_hits(ranked, &topics),
+            hits: build_top_correlation_hits(ranked, &topics),
             total,
             features: own.relating_feature_count(None) + names.len(),
             looked_up: values.len() + by_name.looked_up,
-            common: by_value.tallies_if_rare().filter(Option::is_none).count(),
+            common: by_value.list_rare_feature_tallies().filter(Option::is_none).count(),
             is_cut: selection.is_cut || by_name.is_cut,
             is_indexing,
         })
@@ -251,7 +251,7 @@ impl Reader<'_> {
         let mut selection = FeatureSelection::default();
         let schema = self.access.schema_of(subject.view());
         let fingerprint = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
-            selection.add_if_eligible(key, feature, guard)
+            selection.select_feature_within_limits(key, feature, guard)
         });
         (fingerprint, selection)
     }
@@ -265,7 +265,7 @@ fn list_subject_topics<'a>(names: &'a [EntityTerms], selection: &'a FeatureSelec
 }
 
 /// Turns the first [`RELATED_MAX`] candidates into hits, each with the features that it shares with the subject.
-fn build_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[SubjectTopic<'_>]) -> Vec<CorrelationHit> {
+fn build_top_correlation_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[SubjectTopic<'_>]) -> Vec<CorrelationHit> {
     // Each count starts at one, for the subject itself.
     let mut objects_per_topic = BTreeMap::<usize, usize>::new();
     for number in ranked.iter().flat_map(|related| &related.candidate.topics) {
@@ -310,7 +310,7 @@ fn merge_candidates<'a>(
     let mut all = BTreeMap::<ObjectUuid, Candidate<'a>>::new();
     let new = |holder: &'a FeatureHolder| Candidate { holder, values: Vec::new(), topics: Vec::new() };
 
-    for ((_, value), others) in values.iter().zip(by_value.tallies_if_rare()) {
+    for ((_, value), others) in values.iter().zip(by_value.list_rare_feature_tallies()) {
         let Some((objects, related)) = others else { continue };
         for holder in related.iter().filter_map(|number| by_value.get(*number)) {
             all.entry(holder.object.handle.object.uuid).or_insert_with(|| new(holder)).values.push((objects, value));

@@ -74,7 +74,7 @@ impl Overlap<'_> {
     /// Whether the objects share a strong indicator, or weak ones that are many or that a shared name supports.
     fn shares_significant_indicators(&self, guard: &Guard) -> bool {
         let mut weak = BTreeMap::<&str, usize>::new();
-        for (_, value) in self.values.iter().filter(|(_, value)| is_activity_specific(value)) {
+        for (_, value) in self.values.iter().filter(|(_, value)| can_identify_single_attack(value)) {
             if self.names == NameMatch::NotCompared || !self.is_weak_indicator(value, guard) {
                 return true;
             }
@@ -95,7 +95,7 @@ impl Overlap<'_> {
             Observable::Url(url) => url.host().is_some_and(|host| guard.check(&Observable::from(host)).is_some()),
             _ => false,
         };
-        is_weak_kind || self.objects.iter().all(|object| object.has_only_incidentally(value))
+        is_weak_kind || self.objects.iter().all(|object| object.has_only_indirect_mention(value))
     }
 
     /// Whether both objects are about the same vulnerabilities: one that a title names, or several that are much of both.
@@ -135,6 +135,6 @@ fn rarity_weight(objects: usize) -> f64 {
 }
 
 /// Whether a value points to one activity. Unrelated attacks share file names, hosting providers and vulnerabilities.
-fn is_activity_specific(value: &Observable) -> bool {
+fn can_identify_single_attack(value: &Observable) -> bool {
     !matches!(value, Observable::FileName(_) | Observable::AutonomousSystem(_) | Observable::Vulnerability(_))
 }

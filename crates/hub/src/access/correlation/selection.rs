@@ -22,7 +22,7 @@ pub(super) struct FeatureSelection {
 }
 
 impl FeatureSelection {
-    pub(super) fn add_if_eligible(&mut self, key: FeatureKey, feature: ObjectFeature, guard: &Guard) {
+    pub(super) fn select_feature_within_limits(&mut self, key: FeatureKey, feature: ObjectFeature, guard: &Guard) {
         let taken = if matches!(feature, ObjectFeature::Value(_)) { self.values.len() } else { self.techniques.len() };
         let is_full = taken >= FEATURES_MAX;
         if (is_full && self.is_cut) || !self.known.insert(key) {

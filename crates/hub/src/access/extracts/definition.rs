@@ -67,7 +67,7 @@ impl Extractor {
             revision: u16::from_be_bytes([COMMON_REVISION, E::REVISION]),
             is_scanned: E::IS_SCANNED,
             covers: E::covers_media_type,
-            run: encode_rows::<E>,
+            run: extract_and_encode_rows::<E>,
         }
     }
 
@@ -78,7 +78,7 @@ impl Extractor {
     }
 }
 
-pub(super) fn encode_rows<E: Extract>(
+pub(super) fn extract_and_encode_rows<E: Extract>(
     formats: &Formats,
     view: &VerifiedView,
     by_unit: Option<&[usize]>,

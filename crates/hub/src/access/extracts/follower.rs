@@ -184,7 +184,7 @@ impl AccessService {
                 opened => opened,
             };
             if let Some((summary, view)) = opened {
-                self.extract_catching_panics(version, summary, view, &mut writes)?;
+                self.compute_extracts_catching_panics(version, summary, view, &mut writes)?;
             }
         }
         Ok(writes)
@@ -201,7 +201,7 @@ impl AccessService {
     }
 
     /// The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
-    fn extract_catching_panics(
+    fn compute_extracts_catching_panics(
         &self,
         version: &PendingVersion,
         summary: CatalogSummary,
@@ -345,7 +345,7 @@ impl AccessService {
         rows: &EncodedRows,
         earlier: &mut Vec<ExtractId>,
     ) -> Result<ExtractBytes, StoreError> {
-        let whole = header.encode_whole(rows);
+        let whole = header.encode_full_extract(rows);
         if rows.bytes.len() >= PATCHED_BYTES_MIN
             && let Some(id) = earlier.last().copied()
             && let Some(base) = LoadedExtract::read(&self.log.store, id, header.revision)?

@@ -8,7 +8,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::catalog::{ExtractBytes, ExtractId};
 use cresset_provenance::objects::ObjectRecord;
 
-use super::definition::{Extract, Extractor, encode_rows};
+use super::definition::{Extract, Extractor, extract_and_encode_rows};
 use super::rows::EncodedRows;
 use super::stored::{LoadedExtract, classes_digest};
 use crate::access::cache::{Memo, ObjectProfile};
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
         }
 
         let is_red = match E::USES_ALL_UNITS {
-            true => grant.shows_red_heading() || grant.may_show_red_tag(),
+            true => grant.shows_tlp_red_metadata() || grant.may_show_red_tag(),
             false => grant.strictest_tlp() == Tlp::Red,
         };
         self.log_read_if_red(is_red, handle)?;
@@ -174,8 +174,8 @@ impl<'a> Reader<'a> {
             return Ok(known.0.decode_all());
         }
 
-        let Some(shown) = self.open_granted(handle, grant.clone())? else { return Ok(None) };
-        let encoded = encode_rows::<E>(self.access.formats(), shown.view(), None);
+        let Some(shown) = self.open_without_access_log(handle, grant.clone())? else { return Ok(None) };
+        let encoded = extract_and_encode_rows::<E>(self.access.formats(), shown.view(), None);
         let rows = encoded.decode_all();
         if E::USES_ALL_UNITS {
             self.memoise(grant, || RedactedRows::<E>(encoded, PhantomData));

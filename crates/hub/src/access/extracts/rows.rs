@@ -74,13 +74,15 @@ impl EncodedRows {
     pub(super) fn decode_visible<R: for<'b> Decode<'b, ()>>(&self, grant: &ReadGrant) -> Option<Vec<R>> {
         let is_shown = |class: usize| grant.verdict.get(class).is_some_and(Option::is_some);
         // Assets hide single units, which the classes do not tell apart.
-        let is_exact = grant.narrowing_digest().is_none()
-            && grant.shows_unchanged(grant.profile.summary.container)
-            && self.dependencies.iter().all(|(class, other)| !is_shown(*class) || grant.shows_unchanged(*other));
+        let is_exact = grant.victim_filter_digest().is_none()
+            && grant.shows_class_unredacted(grant.profile.summary.container)
+            && self.dependencies.iter().all(|(class, other)| !is_shown(*class) || grant.shows_class_unredacted(*other));
         if !is_exact {
             return None;
         }
-        self.decode(|class| if is_shown(class) { grant.shows_unchanged(class).then_some(true) } else { Some(false) })
+        self.decode(
+            |class| if is_shown(class) { grant.shows_class_unredacted(class).then_some(true) } else { Some(false) },
+        )
     }
 
     /// All rows. Only for those that were made from a redacted view.
@@ -92,7 +94,7 @@ impl EncodedRows {
         let mut rows = Vec::new();
         let mut decoder = Decoder::new(&self.bytes);
         while decoder.position() < self.bytes.len() {
-            let (class, row) = next_frame(&mut decoder)?;
+            let (class, row) = decode_class_and_row(&mut decoder)?;
             if is_wanted(class)? {
                 rows.push(minicbor::decode(row).ok()?);
             }
@@ -107,12 +109,12 @@ pub(super) fn split_frames(bytes: &[u8]) -> Option<Vec<&[u8]>> {
     let mut decoder = Decoder::new(bytes);
     while decoder.position() < bytes.len() {
         let start = decoder.position();
-        next_frame(&mut decoder)?;
+        decode_class_and_row(&mut decoder)?;
         frames.push(bytes.get(start..decoder.position())?);
     }
     Some(frames)
 }
 
-fn next_frame<'b>(decoder: &mut Decoder<'b>) -> Option<(usize, &'b [u8])> {
+fn decode_class_and_row<'b>(decoder: &mut Decoder<'b>) -> Option<(usize, &'b [u8])> {
     Some((usize::try_from(decoder.u64().ok()?).ok()?, decoder.bytes().ok()?))
 }

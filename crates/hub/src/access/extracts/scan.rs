@@ -58,7 +58,7 @@ struct VisibleGroup {
 
 impl VisibleGroup {
     /// Describes another object of the group, from its extract and the facts that all members share.
-    fn describe_member(&self, header: &ExtractHeader, id: ExtractId) -> ScannedObject<'_> {
+    fn build_scanned_object(&self, header: &ExtractHeader, id: ExtractId) -> ScannedObject<'_> {
         ScannedObject {
             uuid: header.uuid,
             version: header.version,
@@ -73,15 +73,17 @@ impl VisibleGroup {
 
 impl GroupDecision {
     /// Passes a member of the group to `visit`, unless it is hidden. `false` if its rows cannot be read from `layer`.
-    fn visit_member<E: Extract>(
+    fn try_visit_member_rows<E: Extract>(
         &self,
         layer: &ExtractLayer,
         id: ExtractId,
         visit: &mut impl FnMut(&ScannedObject<'_>, Vec<E::Row>),
     ) -> bool {
         let Self::Visible(first) = self else { return true };
-        let Some(rows) = layer.whole_rows().and_then(|rows| rows.decode_visible(&first.grant)) else { return false };
-        visit(&first.describe_member(&layer.header, id), rows);
+        let Some(rows) = layer.rows_unless_patch().and_then(|rows| rows.decode_visible(&first.grant)) else {
+            return false;
+        };
+        visit(&first.build_scanned_object(&layer.header, id), rows);
         true
     }
 }
@@ -145,7 +147,7 @@ impl ChangedObjects {
     }
 
     /// The flag of an object to which nothing has happened since it was stored.
-    fn done_flag_if_untouched(&mut self, uuid: &ObjectUuid) -> Option<&mut bool> {
+    fn find_unchanged_object_done_flag(&mut self, uuid: &ObjectUuid) -> Option<&mut bool> {
         let uuid = u128::from_be_bytes(uuid.0);
         let at = self.uuids.partition_point(|other| *other < uuid);
         let is_once = self.uuids.get(at) == Some(&uuid) && self.uuids.get(at + 1) != Some(&uuid);
@@ -208,10 +210,10 @@ impl Reader<'_> {
             // and the group can be decided. Any other is not marked as done, and so is left to the caller.
             if let Some(layer) = ExtractLayer::decode(bytes, revision)
                 && let Some(group) = layer.header.group
-                && let Some(is_done) = changed.done_flag_if_untouched(&layer.header.uuid)
+                && let Some(is_done) = changed.find_unchanged_object_done_flag(&layer.header.uuid)
                 && let Some(decision) = decisions.get_or_decide(self, group, &layer.header, id)?
             {
-                *is_done |= decision.visit_member::<E>(&layer, id, &mut visit);
+                *is_done |= decision.try_visit_member_rows::<E>(&layer, id, &mut visit);
             }
 
             // Returning `false` stops the scan.

@@ -76,7 +76,7 @@ impl ExtractHeader {
         self.uuid == object.uuid && self.version == object.version
     }
 
-    pub(super) fn encode_whole(&self, rows: &EncodedRows) -> ExtractBytes {
+    pub(super) fn encode_full_extract(&self, rows: &EncodedRows) -> ExtractBytes {
         self.encode_layer(rows, None, &rows.bytes)
     }
 
@@ -142,7 +142,7 @@ impl ExtractLayer {
     }
 
     /// The rows, unless this is a patch.
-    pub(super) fn whole_rows(&self) -> Option<&EncodedRows> {
+    pub(super) fn rows_unless_patch(&self) -> Option<&EncodedRows> {
         self.patch.is_none().then_some(&self.rows)
     }
 }

@@ -56,7 +56,7 @@ impl TransferDisclosure {
         Self {
             version: handle.object.version,
             classes,
-            victims: grant.narrowing_digest().map(truncate_digest),
+            victims: grant.victim_filter_digest().map(truncate_digest),
             redaction: handle.redaction_id(),
             units: handle.units,
         }

@@ -74,8 +74,8 @@ impl TransferReader<'_> {
             return Ok(None);
         }
 
-        if self.is_only_pruned(record, last_pruned)? {
-            return Ok(classify_pruned_version(version, delivered, offer, is_hidden));
+        if self.is_pruned_without_withdrawal(record, last_pruned)? {
+            return Ok(decide_pruned_version_retraction(version, delivered, offer, is_hidden));
         }
 
         // The partner's latest copy was replaced by a version that it may not have in full, which counts as
@@ -91,7 +91,11 @@ impl TransferReader<'_> {
     }
 
     /// Whether a version was destroyed as an outdated edition of a feed, and not also withdrawn by its owner.
-    fn is_only_pruned(&self, record: &ObjectRecord, last_pruned: Option<ObjectVersion>) -> Result<bool, StoreError> {
+    fn is_pruned_without_withdrawal(
+        &self,
+        record: &ObjectRecord,
+        last_pruned: Option<ObjectVersion>,
+    ) -> Result<bool, StoreError> {
         let ObjectRef { version, log, index, .. } = record.object;
         Ok(Some(version) <= last_pruned && WithdrawalCase::get(&self.reader.access.log.store, &log, index)?.is_none())
     }
@@ -244,7 +248,7 @@ fn keep_newest_per_class(retractions: Vec<(ObjectVersion, Class)>) -> Vec<(Objec
 
 /// An old edition of a feed that was merely cleaned up here is taken back only if the partner still serves it and
 /// gets no replacement.
-fn classify_pruned_version(
+fn decide_pruned_version_retraction(
     version: ObjectVersion,
     delivered: &DeliveredVersions,
     offer: Option<&TransferOffer>,

@@ -146,7 +146,7 @@ impl TransferReader<'_> {
         };
         let redacted = verify(&payload, whole.share()).ok()?;
 
-        let is_exact = self.matches_ordinary_read(&redacted, whole, grant)?;
+        let is_exact = self.redaction_matches_granted_view(&redacted, whole, grant)?;
         let has_container = redacted.units().of_kind(UnitKind::Container).next().is_some();
         if !is_exact || !has_container || access.formats().check(&redacted).is_err() {
             let object = redacted.share().uuid.hyphenated();
@@ -159,7 +159,12 @@ impl TransferReader<'_> {
     }
 
     /// Cross-checks a redacted payload against what a read of `whole` shows. `None` if that read fails.
-    fn matches_ordinary_read(&self, redacted: &VerifiedView, whole: VerifiedView, grant: &ReadGrant) -> Option<bool> {
+    fn redaction_matches_granted_view(
+        &self,
+        redacted: &VerifiedView,
+        whole: VerifiedView,
+        grant: &ReadGrant,
+    ) -> Option<bool> {
         let schema = self.reader.access.schema_of(&whole);
         let was_full = whole.is_full();
         let ordinary_read = grant.redact(whole, schema)?;

@@ -85,7 +85,7 @@ impl Catalog {
     }
 
     pub(crate) fn load_claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
-        Ok(self.store.cursors.cursor(&claim_key(object))?.and_then(|row| {
+        Ok(self.store.cursors.cursor(&ownership_claim_row_key(object))?.and_then(|row| {
             let (organisation, version) = row.split_first_chunk()?;
             let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));
             Some(Claimant { organisation: ObjectUuid(*organisation), version })
@@ -99,14 +99,14 @@ impl Catalog {
         claimant: Option<Claimant>,
     ) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
-            return self.store.cursors.remove_cursor(&claim_key(object));
+            return self.store.cursors.remove_cursor(&ownership_claim_row_key(object));
         };
         let mut row = organisation.0.to_vec();
         row.extend(version.into_iter().flat_map(|version| version.0.to_be_bytes()));
-        self.store.cursors.set_cursor(&claim_key(object), &row)
+        self.store.cursors.set_cursor(&ownership_claim_row_key(object), &row)
     }
 }
 
-fn claim_key(object: &ObjectUuid) -> String {
+fn ownership_claim_row_key(object: &ObjectUuid) -> String {
     format!("{CLAIMS}{}", object.hyphenated())
 }

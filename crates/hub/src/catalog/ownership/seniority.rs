@@ -41,7 +41,7 @@ impl<'c> OwnershipResolver<'c> {
     /// Settles who came first when several owners publish the same `element`, such as one STIX id. Returns
     /// `objects` with their owners, sorted by when this hub first stored the element from that owner; ties keep
     /// their order. Withdrawn objects count too, because correcting a STIX object replaces its whole document.
-    pub fn rank_by_seniority(
+    pub fn sort_owners_by_first_arrival(
         &mut self,
         element: &ObjectUuid,
         objects: &[ObjectUuid],
@@ -61,7 +61,7 @@ impl<'c> OwnershipResolver<'c> {
 
         // An owner may have published the element earlier in another object, so look at all that have it.
         for object in self.list_objects_with_element(element, objects)? {
-            self.update_earliest_time(element, &object, &mut earliest_by_owner)?;
+            self.update_owner_first_arrival_time(element, &object, &mut earliest_by_owner)?;
         }
 
         ranked.sort_by_key(|(_, owner)| earliest_by_owner.get(owner).copied());
@@ -80,7 +80,7 @@ impl<'c> OwnershipResolver<'c> {
     }
 
     /// Lowers the time of the owner of `object` to when that object first had the element.
-    fn update_earliest_time(
+    fn update_owner_first_arrival_time(
         &mut self,
         element: &ObjectUuid,
         object: &ObjectUuid,

@@ -131,7 +131,7 @@ impl StixComparison<'_> {
         live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
         match self.find_earliest_holder(incoming, &live)? {
             Some((object, owner)) if Some(owner) != except => {
-                self.compare_with_owner_copies(incoming, &live, object, owner)
+                self.find_conflict_with_owner_copies(incoming, &live, object, owner)
             }
             _ => Ok(None),
         }
@@ -149,7 +149,7 @@ impl StixComparison<'_> {
     }
 
     /// Compares an incoming object with the newest copies from the owner of its id. `None` if one is identical.
-    fn compare_with_owner_copies(
+    fn find_conflict_with_owner_copies(
         &mut self,
         incoming: &IncomingStixObject<'_>,
         live: &[(ObjectRecord, Owner)],
@@ -178,7 +178,7 @@ impl StixComparison<'_> {
         live: &[(ObjectRecord, Owner)],
     ) -> Result<Option<(ObjectUuid, Owner)>, StoreError> {
         let objects: Vec<ObjectUuid> = live.iter().map(|(record, _)| record.object.uuid).collect();
-        for (object, owner) in self.seniority.rank_by_seniority(&new.element, &objects)? {
+        for (object, owner) in self.seniority.sort_owners_by_first_arrival(&new.element, &objects)? {
             if let Some((record, _)) = live.iter().find(|(record, _)| record.object.uuid == object)
                 && self.load_stix_versions(record)?.contains_key(&new.id)
             {

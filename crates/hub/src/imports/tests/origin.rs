@@ -187,7 +187,11 @@ async fn a_partners_declared_sites_do_not_count_as_the_importers() {
     use crate::benign::declaration;
 
     let world = World::new(PartnerLinkKind::AirGap).await;
-    let object = declaration::build_declaration_object(declaration::new_uuid(), 100, &["bad.example".to_owned()]);
+    let object = declaration::build_declaration_object(
+        declaration::generate_declaration_uuid(),
+        100,
+        &["bad.example".to_owned()],
+    );
     let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&object, &tree), object.strictest_marking());
     world.import((share, tree.full_view().to_bytes()));

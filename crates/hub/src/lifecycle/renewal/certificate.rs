@@ -49,7 +49,7 @@ struct PresentedCertificate {
 
 impl PresentedCertificate {
     fn refresh(&mut self, lifecycle: &LifecycleService) {
-        let fault = self.present_stored_chain(lifecycle).err().map(|error| error.to_string());
+        let fault = self.activate_stored_certificate_chain(lifecycle).err().map(|error| error.to_string());
         if let Some(error) = &fault
             && fault != self.fault
         {
@@ -59,7 +59,7 @@ impl PresentedCertificate {
     }
 
     /// Presents the stored certificate chain to peers, if it, the roster or the keys have changed.
-    fn present_stored_chain(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
+    fn activate_stored_certificate_chain(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.load_certificates()?;
         let stored: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
         let chain = if self.update_and_check_peer_wait(lifecycle, &stored) { self.chain.clone() } else { stored };

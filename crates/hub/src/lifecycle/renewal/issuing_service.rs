@@ -79,7 +79,7 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
     loop {
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
-        if is_call_due(&lifecycle, last_success, now) {
+        if is_issuer_poll_due(&lifecycle, last_success, now) {
             let succeeded = sync_and_record_outcome(&lifecycle, &settings).await;
             last_success = if succeeded { Some(now) } else { None };
         }
@@ -103,7 +103,7 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
 }
 
 /// Whether the service should be called again. That is more often while a peer is missing.
-fn is_call_due(lifecycle: &LifecycleService, last_success: Option<UnixSeconds>, now: UnixSeconds) -> bool {
+fn is_issuer_poll_due(lifecycle: &LifecycleService, last_success: Option<UnixSeconds>, now: UnixSeconds) -> bool {
     let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active_hubs().len();
     let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
     last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period)
@@ -128,13 +128,13 @@ async fn sync_and_record_outcome(lifecycle: &LifecycleService, settings: &DeskSe
     };
 
     let succeeded = outcome.is_ok();
-    record_outcome(lifecycle, address, outcome.err().map(|error| error.to_string()));
+    record_issuer_poll_result(lifecycle, address, outcome.err().map(|error| error.to_string()));
     succeeded
 }
 
 /// Records the result of a call. Only changes are logged, because a failing call is repeated at least every minute.
-fn record_outcome(lifecycle: &LifecycleService, address: String, error: Option<String>) {
-    if lifecycle.renewal.last_desk_probe().and_then(|before| before.error) != error {
+fn record_issuer_poll_result(lifecycle: &LifecycleService, address: String, error: Option<String>) {
+    if lifecycle.renewal.last_issuer_poll_result().and_then(|before| before.error) != error {
         match &error {
             Some(error) => tracing::warn!(%error, desk = %address, "automatic renewal fails"),
             None => tracing::info!(desk = %address, "the issuing service works again"),
@@ -313,7 +313,9 @@ fn install_certificates(
     // On the day of its issue, the service sends the same leaf again, also with a new certificate of the issuing CA.
     let before =
         if is_issuer_only_renewal(&installed, leaf, issuing) { None } else { installed.first().map(Vec::as_slice) };
-    if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !is_valid_successor(&leaf.0, before, key) {
+    if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice()
+        || !is_valid_replacement_certificate(&leaf.0, before, key)
+    {
         return Err(IssuerError::Useless);
     }
 
@@ -333,7 +335,7 @@ fn is_issuer_only_renewal(installed: &[Vec<u8>], leaf: &CertificateDer, issuing:
 }
 
 /// Whether `leaf` certifies `key`, and outlasts `before` if that certifies the same key. Both are in DER.
-fn is_valid_successor(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
+fn is_valid_replacement_certificate(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
     let is_for_key = |leaf: &[u8]| spki_digest(&leaf.into()).is_ok_and(|certified| certified == key);
     let until = |leaf| CertificateValidity::from_der(leaf).map(|life| life.until);
     is_for_key(leaf) && before.is_none_or(|before| !is_for_key(before) || until(leaf) > until(before))
@@ -395,12 +397,12 @@ mod tests {
         };
         let old = issue(2028);
         let new = issue(2029);
-        assert!(is_valid_successor(&new, Some(&old), hub.key));
-        assert!(is_valid_successor(&new, None, hub.key));
-        assert!(!is_valid_successor(&old, Some(&new), hub.key));
-        assert!(!is_valid_successor(&new, Some(&new), hub.key));
+        assert!(is_valid_replacement_certificate(&new, Some(&old), hub.key));
+        assert!(is_valid_replacement_certificate(&new, None, hub.key));
+        assert!(!is_valid_replacement_certificate(&old, Some(&new), hub.key));
+        assert!(!is_valid_replacement_certificate(&new, Some(&new), hub.key));
         // After a key change the previous certificate is irrelevant. A certificate for a key that was not requested is rejected.
-        assert!(is_valid_successor(&old, Some(&other.chain[0]), hub.key));
-        assert!(!is_valid_successor(&new, Some(&old), other.key));
+        assert!(is_valid_replacement_certificate(&old, Some(&other.chain[0]), hub.key));
+        assert!(!is_valid_replacement_certificate(&new, Some(&old), other.key));
     }
 }

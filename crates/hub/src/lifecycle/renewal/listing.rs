@@ -38,15 +38,15 @@ impl HeldKeyMaterial<'_> {
             ("domain", entry.domain == self.manifest.value().origin.domain()),
             ("TLS key", entry.tls_keys.iter().all(|key| tls.contains(key))),
             ("authentication key", authentication.iter().any(|(_, key)| *key == entry.authentication_key)),
-            (LOG, self.holds_log(entry, now)?),
+            (LOG, self.holds_listed_log_signing_keys(entry, now)?),
             (ENCRYPTION_KEY, self.holds_encryption_keys(entry, now)),
-            ("custody of post-quantum keys", meets_listed_custody(entry.pq, self.keys)),
+            ("custody of post-quantum keys", meets_listed_key_protection(entry.pq, self.keys)),
         ];
         Ok(rules.into_iter().filter(|(_, holds)| !holds).map(|(what, _)| what).collect())
     }
 
     /// Whether the manifest's log is listed, and this hub holds all its current and future signing keys.
-    fn holds_log(&self, entry: &HubEntry, now: UnixSeconds) -> Result<bool, KeyStoreError> {
+    fn holds_listed_log_signing_keys(&self, entry: &HubEntry, now: UnixSeconds) -> Result<bool, KeyStoreError> {
         let log = self.manifest.value();
         let id = LogManifest::log_id(self.manifest);
         let Some(listed) = entry.logs.iter().find(|listed| listed.id == id) else { return Ok(false) };
@@ -71,7 +71,7 @@ impl HeldKeyMaterial<'_> {
 }
 
 /// [`HeldKeyMaterial::find_mismatches`] for a running node, which also checks the recovery key that it was enrolled with.
-pub(super) fn find_node_mismatches(
+pub(super) fn find_roster_key_mismatches(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
 ) -> Result<Vec<&'static str>, RenewalError> {
@@ -111,6 +111,6 @@ fn load_listed_manifest(
 
 /// Whether post-quantum keys are protected at least as the roster says. A hub that moved them to a token keeps its old
 /// listing.
-pub(super) fn meets_listed_custody(listed: PqCustody, keys: &dyn KeyStore) -> bool {
+pub(super) fn meets_listed_key_protection(listed: PqCustody, keys: &dyn KeyStore) -> bool {
     listed == PqCustody::Software || keys.pq_custody() == PqCustody::Token
 }

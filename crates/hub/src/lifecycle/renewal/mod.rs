@@ -42,7 +42,7 @@ pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
     loop {
         let snapshot = changes.borrow_and_update().clone();
         cresset_tasks::block_in_place(|| {
-            apply_roster_once(&lifecycle, &snapshot, &mut applied_roster);
+            apply_roster_keys_if_changed(&lifecycle, &snapshot, &mut applied_roster);
             log_and_retire_keys(&lifecycle, &snapshot, &mut cleaner);
         });
 
@@ -54,7 +54,7 @@ pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
 }
 
 /// Applies the roster in force, unless it is `applied_roster`. A failure is retried in the next round.
-fn apply_roster_once(
+fn apply_roster_keys_if_changed(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     applied_roster: &mut Option<RosterDigest>,
@@ -99,7 +99,7 @@ fn apply_roster_keys(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot
         return Ok(());
     }
 
-    let foreign = listing::find_node_mismatches(lifecycle, snapshot)?;
+    let foreign = listing::find_roster_key_mismatches(lifecycle, snapshot)?;
     if !foreign.is_empty() {
         tracing::error!(
             keys = foreign.join(", "),

@@ -16,7 +16,7 @@ use super::connection_keys::{
     ConnectionKeys, NamedPublicKey, ensure_next_authentication_key, ensure_next_tls_key, load_authentication_keys,
     load_tls_keys,
 };
-use super::listing::meets_listed_custody;
+use super::listing::meets_listed_key_protection;
 use super::supplement::RecoverySupplement;
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
@@ -143,7 +143,7 @@ pub fn prepare_renewal(
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
 
     // The roster states how our post-quantum keys are protected. New keys must be protected at least as well.
-    if !meets_listed_custody(hub.pq, &*lifecycle.keys) {
+    if !meets_listed_key_protection(hub.pq, &*lifecycle.keys) {
         return Err(RenewalError::WeakerCustody);
     }
 
@@ -174,7 +174,7 @@ pub fn prepare_renewal(
         build_signed_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
 
     // The hub's offline recovery file lacks the new secret keys, so encrypt them into a supplement for it.
-    let supplement = seal_supplement(lifecycle, hub, &pairs)?;
+    let supplement = encrypt_recovery_supplement(lifecycle, hub, &pairs)?;
 
     Ok(PreparedRenewal {
         digest: request.digest(),
@@ -188,7 +188,7 @@ pub fn prepare_renewal(
 }
 
 /// Packs the new keys that would be lost with the disk into a supplement to the recovery file, if there are any.
-fn seal_supplement(
+fn encrypt_recovery_supplement(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
     pairs: &[(KeyPeriod, Arc<EncryptionKeyPair>)],
@@ -266,7 +266,7 @@ fn ensure_next_log_keys(
     }
 
     let Ok(origin) = Origin::parse(&log.origin) else { return Ok(None) };
-    let names = log_keys::names_for_period(&origin, log.keys.len())?;
+    let names = log_keys::key_names_for_period(&origin, log.keys.len())?;
     let keys = log_keys::ensure_log_keys(&*lifecycle.keys, &names)?;
     Ok(Some((NextLogKeys { log: log.id, keys }, names)))
 }

@@ -24,7 +24,7 @@ pub struct RenewalState {
 
 impl RenewalState {
     /// The last call to the issuing service. `None` if renewal is manual, or the first call has not ended.
-    pub fn last_desk_probe(&self) -> Option<DeskProbe> {
+    pub fn last_issuer_poll_result(&self) -> Option<DeskProbe> {
         self.desk.lock().clone()
     }
 

@@ -50,7 +50,7 @@ impl Publisher {
         }
 
         let mut object = describe_planned_object(self, &planned);
-        object.warnings.extend(describe_missing_keys(&planned));
+        object.warnings.extend(describe_recipients_without_content_key(&planned));
         let plan = if query.plan_out { Some(submit::encode_plan(self, &[planned], &parameters)?) } else { None };
         Ok(PublishResponse { objects: vec![object], plan, hold: None })
     }
@@ -89,7 +89,7 @@ impl Publisher {
         let request = ReleaseRequest { native, mode, publisher: user, hold_s: query.hold_s, store_unreleased: false };
         let mut response = dispatch::publish_as_service(self, &request)?;
         for object in &mut response.objects {
-            object.warnings.extend(describe_missing_keys(&planned));
+            object.warnings.extend(describe_recipients_without_content_key(&planned));
         }
         Ok(response)
     }
@@ -226,7 +226,7 @@ fn find_key_recipients(table: &ReleaseAudit) -> Vec<HubId> {
 }
 
 /// A warning about the hubs that get the manifest without the key.
-fn describe_missing_keys(planned: &PlannedPublish) -> Option<String> {
+fn describe_recipients_without_content_key(planned: &PlannedPublish) -> Option<String> {
     let holders = find_key_recipients(&planned.plan.audit);
     let hubs = planned.plan.hubs.iter().filter(|hub| hub.view.is_some() && !holders.contains(&hub.hub));
     let countries = Vec::from_iter(hubs.map(|hub| hub.country.to_string())).join(", ");

@@ -12,7 +12,7 @@ use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
-use super::feed::{FeedPublisher, find_feed_candidates};
+use super::feed::{FeedPublisher, find_similar_published_lists};
 use super::submit::split_off_prefix;
 use crate::config::UnreadTextAction;
 use crate::error::ServiceError;
@@ -96,7 +96,7 @@ impl Publisher {
 
         // Note which stored lists it resembles. Then put the prefix back in front, where `publish` expects it.
         let (similar, mut document) = self
-            .run_blocking_with_service(move |service| Ok((find_feed_candidates(service, &document)?, document)))
+            .run_blocking_with_service(move |service| Ok((find_similar_published_lists(service, &document)?, document)))
             .await?;
         document.splice(..0, prefix);
         let response = self.publish(user, document, query).await?;

@@ -10,7 +10,9 @@ use crate::order::PublishParameters;
 use crate::publish::plan::suppressed;
 use crate::publish::release::report::describe_outcome;
 use crate::publish::versions::history::PublishedVersion;
-use crate::publish::{PlannedPublish, Publisher, execute_plans, parse_single_object_with_warnings, plan_as_marked};
+use crate::publish::{
+    PlannedPublish, Publisher, execute_plans, parse_single_object_with_warnings, plan_already_marked_object,
+};
 
 impl Publisher {
     /// Plans a document of one object, with `floor` merged into the marking of every unit. It blocks.
@@ -27,7 +29,7 @@ impl Publisher {
             object.marking = object.marking.merge(floor);
             object.units.change(|unit| unit.marking = unit.marking.merge(floor));
         }
-        let planned = plan_as_marked(self, parsed, parameters)?.pop();
+        let planned = plan_already_marked_object(self, parsed, parameters)?.pop();
         planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
     }
 

@@ -116,7 +116,7 @@ impl Publisher {
     }
 
     /// The publishes that are on hold.
-    pub fn list_held(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
+    pub fn list_held_publishes(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
         queue::list(self)
     }
 

@@ -45,16 +45,18 @@ impl Publisher {
         // With trial policies, only show what they would decide. Nothing is published.
         if let Some(length) = query.policy_bytes {
             let policies = split_off_trial_policies(&mut body, length, &query)?;
-            let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
+            let (native, parameters) =
+                self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(&query)?).await?;
             return self.dry_run_with_policy(policies, native, parameters).await;
         }
 
         // Normalise the document. A saved plan brings its own options; otherwise the query has them.
         let (native, mode) = if let Some(length) = query.plan_bytes {
             check_options_for_saved_plan(&query, options)?;
-            self.run_intake_for_plan(user, body, length).await?
+            self.load_plan_and_normalise_document(user, body, length).await?
         } else {
-            let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
+            let (native, parameters) =
+                self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(&query)?).await?;
             if query.dry_run {
                 return self
                     .run_blocking_with_service(move |service| dry_run(service, &native, &parameters, user, &query))
@@ -71,11 +73,15 @@ impl Publisher {
             hold_s: query.hold_s,
             store_unreleased: false,
         };
-        self.release_and_propagate(request, PublishCaller::Operator { confirms: query.confirm_withdrawals }).await
+        self.publish_and_update_dependent_markings(
+            request,
+            PublishCaller::Operator { confirms: query.confirm_withdrawals },
+        )
+        .await
     }
 
     /// Splits a body into an approved plan and its document, and normalises the document with the plan's options.
-    async fn run_intake_for_plan(
+    async fn load_plan_and_normalise_document(
         self: &Arc<Self>,
         user: Option<u32>,
         mut body: Vec<u8>,
@@ -83,7 +89,9 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishMode), ServiceError> {
         let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, plan_bytes)?)?;
         let parameters = PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
-        let (native, _) = self.run_intake(body, IntakeOptions::from_plan(&plan.file), user, parameters).await?;
+        let (native, _) = self
+            .normalise_document_and_pin_inputs(body, IntakeOptions::from_plan(&plan.file), user, parameters)
+            .await?;
         Ok((native, PublishMode::Plan(Box::new(plan))))
     }
 
@@ -99,7 +107,7 @@ impl Publisher {
 
     /// Runs a file through intake, and returns it with `parameters` plus the resulting amendments and pinned
     /// inputs.
-    pub async fn run_intake(
+    pub async fn normalise_document_and_pin_inputs(
         self: &Arc<Self>,
         bytes: Vec<u8>,
         options: IntakeOptions,
@@ -139,17 +147,17 @@ impl Publisher {
 
     /// Publishes a document now, or puts it on hold.
     pub async fn release_or_hold(self: &Arc<Self>, request: ReleaseRequest) -> Result<PublishResponse, ServiceError> {
-        self.release_and_propagate(request, PublishCaller::Service).await
+        self.publish_and_update_dependent_markings(request, PublishCaller::Service).await
     }
 
     /// Publishes a document. If it is STIX, then updates the markings of the stored documents that depend on it.
-    async fn release_and_propagate(
+    async fn publish_and_update_dependent_markings(
         self: &Arc<Self>,
         request: ReleaseRequest,
         caller: PublishCaller,
     ) -> Result<PublishResponse, ServiceError> {
         self.run_blocking_with_service(move |service| {
-            if !related::applies_to_format(request.document_format(service)) {
+            if !related::format_has_cross_document_dependencies(request.document_format(service)) {
                 return publish_as_service(service, &request);
             }
 
@@ -296,7 +304,7 @@ fn describe_dry_run(
     planned: &PlannedPublish,
     mut affected: Vec<AffectedObject>,
 ) -> Result<PublishedObject, ServiceError> {
-    let own_effect = affected::describe_effects(service, planned, RepublishEffect::Replaced)?;
+    let own_effect = affected::describe_withdrawals_caused_by_version(service, planned, RepublishEffect::Replaced)?;
     if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
         affected.insert(0, own_effect);
     }

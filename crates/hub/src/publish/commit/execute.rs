@@ -7,7 +7,7 @@ use cresset_provenance::log_writer::Lane;
 
 use super::leaves::{ObjectLeaves, derive_publish_key};
 use super::pipeline::AppendPipeline;
-use super::prepare::{GrantLock, KeyGrants, PrepareOutcome, prepare_append, prepare_notice};
+use super::prepare::{GrantLock, KeyGrants, PrepareOutcome, prepare_append, prepare_supersession_notice};
 use crate::log::is_durable;
 use crate::order::PublishParameters;
 use crate::parallel;
@@ -62,7 +62,7 @@ fn prepare_and_submit_batch(
     });
 
     for (position, planned, prepared) in prepared_batch {
-        submit_prepared(pipeline, position, planned, prepared, None, parameters);
+        submit_prepared_log_entries(pipeline, position, planned, prepared, None, parameters);
     }
 }
 
@@ -74,8 +74,15 @@ pub(in crate::publish) fn log_supersession_notices(
     let mut pipeline = AppendPipeline::new(service, Lane::Normal);
     for (position, notice) in notices.into_iter().enumerate() {
         let mut grant_lock = None;
-        let prepared = prepare_notice(service, &notice, &mut grant_lock);
-        submit_prepared(&mut pipeline, position, notice.planned, prepared, grant_lock, &PublishParameters::default());
+        let prepared = prepare_supersession_notice(service, &notice, &mut grant_lock);
+        submit_prepared_log_entries(
+            &mut pipeline,
+            position,
+            notice.planned,
+            prepared,
+            grant_lock,
+            &PublishParameters::default(),
+        );
     }
 
     pipeline.submit_and_wait_for_all();
@@ -102,7 +109,7 @@ fn prefetch_batch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Pre
 /// Hands one object's prepared log entries to the log writer, or records why there are none. The outcome ends up in
 /// `pipeline`, under the object's `position` in the document. A grant is an extra entry that gives a new set of
 /// recipients their encryption key; `grant_lock` is held while one is made.
-fn submit_prepared<'a>(
+fn submit_prepared_log_entries<'a>(
     pipeline: &mut AppendPipeline<'a>,
     position: usize,
     mut planned: PlannedPublish,
@@ -115,7 +122,7 @@ fn submit_prepared<'a>(
             // Some recipients have no key yet. Prepare again with grants allowed, so this recurses only once.
             let grants = KeyGrants::Allowed(&mut grant_lock);
             let prepared = prepare_append(pipeline.service, pipeline.writer, &mut planned, parameters, grants);
-            return submit_prepared(pipeline, position, planned, prepared, grant_lock, parameters);
+            return submit_prepared_log_entries(pipeline, position, planned, prepared, grant_lock, parameters);
         }
 
         // With a new key, wait for the write: the key may be reused only once its grant is on disk.

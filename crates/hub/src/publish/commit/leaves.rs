@@ -35,7 +35,7 @@ use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
 use crate::publish::derived::{encode_share_with_parents, select_parents_per_view};
 use crate::publish::limits::DELIVERY_BYTES_MAX;
-use crate::publish::supersede::notices::{SupersessionNotice, notice_key};
+use crate::publish::supersede::notices::{SupersessionNotice, notice_idempotency_key};
 use crate::publish::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
 
 /// With at least this many values, a second thread indexes the object while the first hashes and encrypts it.
@@ -136,7 +136,7 @@ pub(in crate::publish) fn add_notice_leaves(
 
     let keys = notice_leaves.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
     for (key, view) in keys.zip(&planned.plan.views) {
-        *key = notice_key(&planned.plan.object, *held, &view.hubs);
+        *key = notice_idempotency_key(&planned.plan.object, *held, &view.hubs);
     }
 
     append.leaves.append(&mut notice_leaves.leaves);

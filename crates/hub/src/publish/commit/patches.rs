@@ -46,7 +46,7 @@ pub(in crate::publish) fn build_patch(
     }
 
     // The patch builds on an earlier version that the same hubs have.
-    let (base, base_payload) = match find_base(service, &planned.parsed.object, &view.hubs) {
+    let (base, base_payload) = match find_patch_base_view(service, &planned.parsed.object, &view.hubs) {
         Ok(base) => base?,
         Err(error) => {
             tracing::warn!(%error, "cannot read the earlier version; sending a whole view");
@@ -78,7 +78,7 @@ fn may_send_patch(snapshot: &MembershipSnapshot, planned: &PlannedPublish, view:
 }
 
 /// The view of the preceding version that went to exactly these hubs, with its payload.
-fn find_base(
+fn find_patch_base_view(
     service: &Publisher,
     object: &CtiObject,
     hubs: &[HubId],
@@ -118,7 +118,11 @@ pub(crate) fn rebuild_whole_view(
     let is_wanted = |view: &ReleasedView| view.leaf.log == *log && view.leaf.index == index && view.hubs.contains(&hub);
     for copy in load_own_versions(&service.catalog, &uuid)?.iter().filter(|copy| copy.object.version == version) {
         if let Some(sent) = SentView::find(service, copy, is_wanted)? {
-            return if sent.is_still_allowed(service, hub)? { sent.rebuild_payload(service) } else { Ok(None) };
+            return if sent.is_still_releasable_to_hub(service, hub)? {
+                sent.rebuild_payload(service)
+            } else {
+                Ok(None)
+            };
         }
     }
     Ok(None)
@@ -175,7 +179,7 @@ impl SentView {
     }
 
     /// Whether a release with the same addressing would now give `hub` at least this view.
-    fn is_still_allowed(&self, service: &Publisher, hub: HubId) -> Result<bool, PublishError> {
+    fn is_still_releasable_to_hub(&self, service: &Publisher, hub: HubId) -> Result<bool, PublishError> {
         let snapshot = service.membership.snapshot();
         let engine = service.policy.engine_for_release(&snapshot)?;
         let planner = Planner::new(service, &snapshot, &engine, &PublishParameters::default())?;

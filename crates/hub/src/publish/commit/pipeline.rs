@@ -112,7 +112,7 @@ impl<'a> AppendPipeline<'a> {
         self.queued_leaves = 0;
         self.queued_bytes = 0;
         self.journal_openings();
-        let round = self.append_queued();
+        let round = self.flush_queue_to_log_writer();
 
         if self.lane == Lane::Normal {
             // Flush early to keep flushes small. They grow naturally while the signing token is slow.
@@ -126,7 +126,7 @@ impl<'a> AppendPipeline<'a> {
     }
 
     /// Empties the queue into the log writer, and refuses the plans whose policy is no longer in force.
-    fn append_queued(&mut self) -> Vec<SubmittedAppend> {
+    fn flush_queue_to_log_writer(&mut self) -> Vec<SubmittedAppend> {
         // The guard keeps a change of policy from coming between the check and the append.
         let policy_guard = self.service.policy.lock_for_decision();
         let mut round = Vec::new();

@@ -97,7 +97,7 @@ pub(in crate::publish) fn prepare_append<'a>(
         return Ok(PrepareOutcome::NeedsGrant);
     }
 
-    let append = build_append(service, &snapshot, &maker, planned, &changes)?;
+    let append = build_publish_log_entries(service, &snapshot, &maker, planned, &changes)?;
 
     // Encrypting a large object takes time, so check the membership and the object's sources again. On failure,
     // discard the new keys, which will never be logged.
@@ -228,7 +228,7 @@ fn finish_without_append(
 /// Builds all log entries (leaves) of one publish, in this order: the new version, notices to hubs that have an
 /// older version but do not get this one, and entries that end earlier releases which it restricts. They go into
 /// one append, so that a crash cannot separate them.
-fn build_append(
+fn build_publish_log_entries(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -239,7 +239,7 @@ fn build_append(
     if changes.logs_version && changes.has_versions {
         restriction::set_superseded_views(service, planned)?;
     }
-    let supersessions = restriction::build_leaves_for_plan(service, planned)?;
+    let supersessions = restriction::build_supersession_leaves_for_plan(service, planned)?;
 
     let mut append = ObjectLeaves::default();
     if changes.logs_version {
@@ -252,13 +252,13 @@ fn build_append(
         release.publish_key = Some(PublishKey(release.entry.leaf.hash().0));
     }
 
-    add_notices(service, snapshot, maker, planned, &changes.notices, &mut append)?;
+    add_supersession_notices(service, snapshot, maker, planned, &changes.notices, &mut append)?;
     append.leaves.extend(supersessions);
     Ok(append)
 }
 
 /// Adds the "superseded" notices. A failed one must not block the version, and is retried as a missed update.
-fn add_notices(
+fn add_supersession_notices(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -281,7 +281,7 @@ fn add_notices(
 }
 
 /// Like [`prepare_append`], for a notice alone. Key grants are allowed.
-pub(in crate::publish) fn prepare_notice<'a>(
+pub(in crate::publish) fn prepare_supersession_notice<'a>(
     service: &'a Publisher,
     notice: &SupersessionNotice,
     grant_lock: &mut Option<GrantLock<'a>>,

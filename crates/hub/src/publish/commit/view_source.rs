@@ -102,7 +102,7 @@ pub(in crate::publish) fn build_view_source<'p>(
     };
 
     if has_versions {
-        refuse_other_content(service, object, root)?;
+        reject_conflicting_version_content(service, object, root)?;
     }
     Ok(source)
 }
@@ -164,7 +164,11 @@ fn refuse_outdated_or_foreign(service: &Publisher, object: &CtiObject) -> Result
 }
 
 /// Rejects different content or markings under an existing version, which recipients would hold for review.
-fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
+fn reject_conflicting_version_content(
+    service: &Publisher,
+    object: &CtiObject,
+    root: ObjectRoot,
+) -> Result<(), PublishError> {
     let versions = service.store.catalog.object_records(&object.uuid)?;
     let is_same_version =
         |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;

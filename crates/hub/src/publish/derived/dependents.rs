@@ -145,7 +145,7 @@ pub(crate) fn record_discovered_inputs(
         && let Some(subject) = service.catalog.open_if_readable(&object)?.as_ref().and_then(subject_of)
         && inputs.insert(subject)
     {
-        assumed = assume_annotated_version(service, record, &subject, parents)?;
+        assumed = infer_version_at_annotation_time(service, record, &subject, parents)?;
         sources.extend(assumed);
     }
 
@@ -170,7 +170,7 @@ fn store_discovered_dependent(
 }
 
 /// The version of `subject` that was served when an annotation was stored.
-fn assume_annotated_version(
+fn infer_version_at_annotation_time(
     service: &Publisher,
     annotation: &ObjectRecord,
     subject: &ObjectUuid,

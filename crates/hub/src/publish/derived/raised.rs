@@ -116,7 +116,7 @@ impl RaisedParts {
     }
 
     /// Only the parts that a comparison has shown to be raised.
-    pub(crate) fn without_assumed(&self) -> Self {
+    pub(crate) fn without_assumed_markings(&self) -> Self {
         Self { markings: self.markings.clone(), assumed: BTreeSet::new(), has_gaps: self.has_gaps }
     }
 

@@ -52,7 +52,7 @@ impl<'a> ValueEraser<'a> {
     ) -> Self {
         let replacement = match method {
             ErasureMethod::Replace(text) => text,
-            _ if units.of_kind(UnitKind::Object).any(|unit| is_rule(&unit)) => ERASED_IN_RULES,
+            _ if units.of_kind(UnitKind::Object).any(|unit| is_detection_rule(&unit)) => ERASED_IN_RULES,
             _ => ERASED,
         };
 
@@ -93,7 +93,7 @@ impl<'a> ValueEraser<'a> {
 
             let roles = self.schema.roles(unit, field);
             let replaced = self.replace_in_field(field, roles);
-            if is_removable && (self.demands_removal(unit, roles) || replaced.is_none()) {
+            if is_removable && (self.match_requires_unit_removal(unit, roles) || replaced.is_none()) {
                 return UnitEdit::Remove;
             }
             fields.extend(replaced);
@@ -113,10 +113,10 @@ impl<'a> ValueEraser<'a> {
     }
 
     /// Whether a match in a field with these roles removes its whole unit.
-    fn demands_removal(&self, unit: &Unit, roles: FieldRoles) -> bool {
+    fn match_requires_unit_removal(&self, unit: &Unit, roles: FieldRoles) -> bool {
         match self.method {
             // In a detection rule, the text is the search pattern, so treat it as a value.
-            ErasureMethod::Blank => roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit))),
+            ErasureMethod::Blank => roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_detection_rule(unit))),
             ErasureMethod::Remove => true,
             ErasureMethod::Replace(_) => false,
         }
@@ -140,10 +140,10 @@ pub(crate) fn enclosing_elements(field: &Attribute) -> impl Iterator<Item = [u8;
 }
 
 /// Whether a value is in the object's own fields, such as its title, so that all of it is about the subject.
-pub(crate) fn is_wholly_about_subject(units: &Units, matcher: &SubjectValueMatcher) -> bool {
+pub(crate) fn matches_top_level_fields(units: &Units, matcher: &SubjectValueMatcher) -> bool {
     units.of_kind(UnitKind::Container).any(|unit| matcher.is_in_unit(&unit))
 }
 
-fn is_rule(unit: &Unit) -> bool {
+fn is_detection_rule(unit: &Unit) -> bool {
     unit.kind == UnitKind::Object && RULE_TYPES.contains(&unit.type_name.as_str())
 }

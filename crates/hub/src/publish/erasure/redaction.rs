@@ -10,7 +10,7 @@ use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 
-use super::eraser::{ErasureMethod, UnitEdit, ValueEraser, enclosing_elements, is_wholly_about_subject};
+use super::eraser::{ErasureMethod, UnitEdit, ValueEraser, enclosing_elements, matches_top_level_fields};
 use crate::catalog::{Catalog, stored_view};
 use crate::suppression::SubjectValueMatcher;
 
@@ -34,7 +34,7 @@ impl RedactedView {
         payload: &[u8],
         matcher: &SubjectValueMatcher,
     ) -> Option<Self> {
-        if is_wholly_about_subject(view.units(), matcher) {
+        if matches_top_level_fields(view.units(), matcher) {
             return None;
         }
 
@@ -58,7 +58,7 @@ impl RedactedView {
         let mut stored = catalog.store.objects.view_writer(&record.object)?;
         let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
         front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
-        // No envelope matches this copy. `ownership::is_redacted_here` detects that by the missing header.
+        // No envelope matches this copy. `ownership::is_locally_redacted_copy` detects that by the missing header.
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
         catalog.index_and_prepare_object(record, view.units(), stored.finish(view.units(), None)?, None)
     }

@@ -18,7 +18,9 @@ use crate::catalog::{Cursor, Query};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::versions::stored::rebuild_stored_object;
-use crate::publish::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_as_marked};
+use crate::publish::{
+    ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_already_marked_object,
+};
 
 const PERIOD: Duration = Duration::from_secs(2);
 /// Maximum delay between an object's storage timestamp and its appearance in the catalog.
@@ -145,7 +147,7 @@ fn release_after_embargo(service: &Publisher, uuid: &ObjectUuid) -> Result<bool,
     let Some(object) = rebuild_stored_object(service, &view, &waiting.table) else { return Ok(true) };
 
     let parameters = PublishParameters::from_release_audit(&waiting.table, waiting.overrides);
-    let mut plans = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
+    let mut plans = plan_already_marked_object(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     plans.retain(|planned| !planned.plan.releases_nothing());
     plans.iter_mut().for_each(|planned| planned.seed = view.seed().cloned());
 

@@ -4,4 +4,6 @@ pub(super) mod conflicts;
 pub mod embargo;
 pub mod queue;
 
-pub use queue::{HeldPublish, HoldError, cancel, list, load_document, load_plan_and_document, release_due};
+pub use queue::{
+    HeldPublish, HoldError, cancel, list, load_document, load_plan_and_document, release_due_held_publishes,
+};

@@ -187,7 +187,7 @@ pub(crate) fn stop_restored_holds(store: &cresset_provenance::Store) -> Result<(
 /// Releases each publish when it is due.
 pub async fn run_hold_releases(service: Arc<Publisher>) {
     loop {
-        let next = cresset_tasks::block_in_place(|| release_due(&service));
+        let next = cresset_tasks::block_in_place(|| release_due_held_publishes(&service));
         let pause = match next {
             Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(SLEEP_MAX),
             Ok(None) => SLEEP_MAX,
@@ -203,11 +203,14 @@ pub async fn run_hold_releases(service: Arc<Publisher>) {
 }
 
 /// Releases what is due, and returns the next due time.
-pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
+pub fn release_due_held_publishes(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
     let mut next: Option<UnixSeconds> = None;
     for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
-        let next_attempt =
-            if held.due > service.log.now() { Some(held.due) } else { release_held(service, number, held)? };
+        let next_attempt = if held.due > service.log.now() {
+            Some(held.due)
+        } else {
+            try_release_held_publish(service, number, held)?
+        };
         next = next.into_iter().chain(next_attempt).min();
     }
     Ok(next)
@@ -215,14 +218,18 @@ pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError
 
 /// Sends out a held publish, one that was delayed so that it could be cancelled, now that it is due. Returns the
 /// time of the next attempt after a temporary failure, and otherwise `None`.
-fn release_held(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
+fn try_release_held_publish(
+    service: &Publisher,
+    number: QueueNumber,
+    held: HeldPublish,
+) -> Result<Option<UnixSeconds>, HoldError> {
     // The lock keeps cancellations out from here on, but one may have come since the queue was listed.
     let _release_lock: MutexGuard<'_, ()> = service.holds.release_lock.lock();
     if service.store.queues.entry(Queue::Hold, number)?.is_none() {
         return Ok(None);
     }
 
-    match execute_held(service, number, &held) {
+    match replan_and_execute_held_publish(service, number, &held) {
         Ok(()) => tracing::info!(number = number.0, "released a held publish"),
         Err(HeldReleaseError::AlreadyHandled) => {
             tracing::warn!(
@@ -259,7 +266,11 @@ enum HeldReleaseError {
 }
 
 /// Plans a publish again at the end of its hold window, and executes it. The error says whether to retry.
-fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), HeldReleaseError> {
+fn replan_and_execute_held_publish(
+    service: &Publisher,
+    number: QueueNumber,
+    held: &HeldPublish,
+) -> Result<(), HeldReleaseError> {
     check_may_release(service, held)?;
 
     let packed = load_packed_document(service, number)?;
@@ -276,7 +287,7 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
         suppressed::open_review_cases(service, native, &plans, &parameters, held.publisher).map_err(classify_error)?;
 
     for outcome in execute_plans(service, plans, &parameters) {
-        check_outcome(outcome)?;
+        check_publish_was_accepted(outcome)?;
     }
 
     resolved_cases
@@ -285,7 +296,7 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
 }
 
 /// Fails if an object of a held publish was refused, or not accepted by the log.
-fn check_outcome(outcome: ExecutionOutcome) -> Result<(), HeldReleaseError> {
+fn check_publish_was_accepted(outcome: ExecutionOutcome) -> Result<(), HeldReleaseError> {
     match outcome {
         ExecutionOutcome::Published(published) if is_append_accepted(&published.answer) => Ok(()),
         ExecutionOutcome::Unreleased(_) => Ok(()),

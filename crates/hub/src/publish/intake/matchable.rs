@@ -15,7 +15,7 @@ pub(in crate::publish) fn is_requested(object: &CtiObject, parameters: &PublishP
         || parameters.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
 }
 
-pub(in crate::publish) fn is_marked(object: &CtiObject) -> bool {
+pub(in crate::publish) fn has_private_matching_purpose(object: &CtiObject) -> bool {
     object.units.markings().any(|marking| marking.purposes.contains(MATCHABLE_PURPOSE))
 }
 
@@ -29,7 +29,7 @@ pub(in crate::publish) fn add_purpose(object: &mut CtiObject) -> Result<(), Publ
 }
 
 pub(in crate::publish) fn remove_purpose(object: &mut CtiObject) -> Result<(), PublishError> {
-    if !is_marked(object) {
+    if !has_private_matching_purpose(object) {
         return Ok(());
     }
     object.marking = marking_without_purpose(&object.marking).map_err(marking_error)?;

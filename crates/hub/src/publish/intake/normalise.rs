@@ -23,7 +23,7 @@ use super::numbering::{assigned_version_key, load_assigned_version};
 use super::{destroy_by, related};
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{VERSION_STEP, has_purpose};
-use crate::order::{EventAmendment, EventAmendments, is_matchable};
+use crate::order::{EventAmendment, EventAmendments, allows_private_matching};
 use crate::publish::{PublishError, Publisher};
 
 /// Maximum document size after decompression.
@@ -53,7 +53,7 @@ impl IntakeOptions {
         Self {
             label: overrides().find_map(|overrides| overrides.label),
             distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
-            matchable: plan.objects.iter().all(|object| is_matchable(&object.table)),
+            matchable: plan.objects.iter().all(|object| allows_private_matching(&object.table)),
             // The version for that time was assigned when the plan was made.
             destroy_by: None,
         }
@@ -75,8 +75,8 @@ pub fn prepare_document(
         bytes
     };
     let (mut document, mut amendments) = normalise_and_amend(service, format, bytes, options, user)?;
-    if related::applies_to_format(format) {
-        document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
+    if related::format_has_cross_document_dependencies(format) {
+        document = related::renumber_resubmitted_documents(service, document, &mut amendments, options.matchable)?;
     }
     Ok((document, amendments))
 }
@@ -98,7 +98,7 @@ pub(in crate::publish) fn screen_and_identify_edition(
 ) -> Result<ScreenedEdition, PublishError> {
     let secret = load_or_create_uuid_secret(service)?;
     let erased_values = service.suppressions.suppressed_values();
-    let screener = service.suppressions.start_screening()?.map(RefCell::new);
+    let screener = service.suppressions.create_screener_unless_list_empty()?.map(RefCell::new);
 
     let findings = WithdrawalFindings::default();
     let is_erased = |text: &str| {
@@ -108,7 +108,7 @@ pub(in crate::publish) fn screen_and_identify_edition(
 
         // Other hubs' erasures are known here only through their withdrawals.
         let Some(screener) = &screener else { return false };
-        findings.record_lookup(screener.borrow_mut().find_withdrawal_of_cell(text))
+        findings.record_lookup_and_decide_omission(screener.borrow_mut().find_withdrawn_object_containing_text(text))
     };
 
     let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
@@ -129,7 +129,7 @@ struct WithdrawalFindings {
 
 impl WithdrawalFindings {
     /// Records the lookup of one value. Returns whether the value must be left out.
-    fn record_lookup(&self, lookup: Result<Option<ObjectUuid>, StoreError>) -> bool {
+    fn record_lookup_and_decide_omission(&self, lookup: Result<Option<ObjectUuid>, StoreError>) -> bool {
         match lookup {
             Ok(None) => return false,
             Ok(Some(object)) => {
@@ -160,7 +160,7 @@ fn normalise_and_amend(
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
     let secret = load_or_create_uuid_secret(service)?;
     let mut normalised = normalise_with_secret(service, format, bytes, &secret)?;
-    if related::applies_to_format(format) {
+    if related::format_has_cross_document_dependencies(format) {
         normalised.document = related::reassign_reused_uuids(service, normalised.document, &secret)?;
     }
 
@@ -316,7 +316,7 @@ impl NewestVersion {
     fn load(service: &Publisher, uuid: &ObjectUuid, options: IntakeOptions) -> Result<Self, StoreError> {
         let Some(record) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(Self::default()) };
         let is_unmarked = lacks_requested_marking(service, &record, options)?;
-        let is_due = needs_renewal(service, &record)?;
+        let is_due = is_feed_edition_stale(service, &record)?;
         Ok(Self { number: Some(record.object.version.0), is_outdated: is_unmarked || is_due })
     }
 
@@ -339,16 +339,16 @@ fn lacks_requested_marking(
 }
 
 /// Whether a version is an edition of a feed that is old, or has used up a quarter of its retention period.
-fn needs_renewal(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
+fn is_feed_edition_stale(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
     let period = record.retain_until.map_or(u64::MAX, |time| time.0.saturating_sub(record.stored.0));
     let age = service.log.now().0.saturating_sub(record.stored.0.min(record.object.version.0));
     // An expired edition has no tags left, so go by the row.
     Ok(age >= EDITION_RENEWAL_S.min(period / 4)
-        && service.store.cursors.cursor(&feed_key(&record.object.uuid))?.is_some())
+        && service.store.cursors.cursor(&feed_metadata_row_key(&record.object.uuid))?.is_some())
 }
 
 /// The row that every feed of this hub has. It describes the file of the last edition.
-pub(in crate::publish) fn feed_key(feed: &ObjectUuid) -> String {
+pub(in crate::publish) fn feed_metadata_row_key(feed: &ObjectUuid) -> String {
     format!("intake/feed/{}", feed.hyphenated())
 }
 

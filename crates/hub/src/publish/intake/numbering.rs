@@ -6,7 +6,7 @@ use cresset_provenance::StoreError;
 use crate::publish::Publisher;
 
 /// Whether this hub gave an object its version, because the document had none.
-pub(in crate::publish) fn is_numbered_here(
+pub(in crate::publish) fn was_version_assigned_locally(
     service: &Publisher,
     uuid: &ObjectUuid,
     version: ObjectVersion,

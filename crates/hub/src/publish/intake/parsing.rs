@@ -19,7 +19,7 @@ pub(in crate::publish) fn parse_and_mark(
     native: &[u8],
 ) -> Result<Vec<ParsedObject>, PublishError> {
     // STIX documents also inherit markings from each other.
-    if related::applies_to_format(format) {
+    if related::format_has_cross_document_dependencies(format) {
         return related::parse_and_mark_stix(service, engine, native, &[]);
     }
 

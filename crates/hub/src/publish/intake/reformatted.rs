@@ -27,8 +27,9 @@ pub(in crate::publish) fn adopt_stored_digest(
     };
     let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };
 
-    let is_same = are_equal(view.units(), &object.units)
-        || normalise_stored(service, &view, &object.media_type).is_some_and(|units| are_equal(&units, &object.units));
+    let is_same = are_units_equal(view.units(), &object.units)
+        || reparse_stored_units(service, &view, &object.media_type)
+            .is_some_and(|units| are_units_equal(&units, &object.units));
     if is_same {
         object.native_digest = *digest;
     }
@@ -36,7 +37,7 @@ pub(in crate::publish) fn adopt_stored_digest(
 }
 
 /// The units that a stored copy would have if it were submitted now. `None` if it is too large, or that fails.
-fn normalise_stored(service: &Publisher, view: &VerifiedView, media_type: &str) -> Option<Units> {
+fn reparse_stored_units(service: &Publisher, view: &VerifiedView, media_type: &str) -> Option<Units> {
     if view.units().len() > REBUILT_UNITS_MAX {
         return None;
     }
@@ -45,6 +46,6 @@ fn normalise_stored(service: &Publisher, view: &VerifiedView, media_type: &str) 
     Some(parse_and_mark_single_object(service, format, &document).ok()?.units)
 }
 
-fn are_equal(one: &Units, other: &Units) -> bool {
+fn are_units_equal(one: &Units, other: &Units) -> bool {
     one.len() == other.len() && one.iter().zip(other.iter()).all(|(one, other)| *one == *other)
 }

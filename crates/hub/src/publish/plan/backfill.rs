@@ -68,7 +68,10 @@ fn plan_history_candidate(
     planned.plan = planned.plan.into_history(planner.engine, earlier, &record.scope, hubs)?;
     planned.seed = view.seed().cloned();
 
-    let key = history::release_key(&copy.object, history::load_history_releases(&service.store, copy)?.len());
+    let key = history::history_release_idempotency_key(
+        &copy.object,
+        history::load_history_releases(&service.store, copy)?.len(),
+    );
     planned.history = Some(Box::new((*record, key)));
     Ok(Some(planned))
 }

@@ -31,7 +31,7 @@ pub(in crate::publish) fn explain_unreleased(
     parameters: &PublishParameters,
 ) -> ReleaseObstacle {
     let stated = find_stated_tlp(planned, event);
-    let obstacle = find_general_obstacle(planned)
+    let obstacle = find_obstacle_options_cannot_fix(planned)
         .unwrap_or_else(|| explain_obstacle_with_remedies(planned, event, parameters, stated));
     ReleaseObstacle { stated, ..obstacle }
 }
@@ -54,7 +54,7 @@ fn find_stated_tlp(planned: &PlannedPublish, event: &IntakeSummary) -> Option<Tl
 }
 
 /// Finds a reason for releasing nothing that the options `--label`, `--distribution` and `--to` would not remove.
-fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
+fn find_obstacle_options_cannot_fix(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
     if planned.plan.hubs.is_empty() {
         return Some(new_obstacle("there is no other hub", None));
     }

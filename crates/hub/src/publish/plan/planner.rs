@@ -107,13 +107,13 @@ fn explain_and_flag_unreleased_plans(
         planned.obstacle = Some(obstacle);
 
         // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
-        planned.store_unreleased = is_matchable || related::applies_to_format(format);
+        planned.store_unreleased = is_matchable || related::format_has_cross_document_dependencies(format);
     }
     Ok(())
 }
 
 /// Plans an object that was marked before, as it is, under the roster and policy in force.
-pub fn plan_as_marked(
+pub fn plan_already_marked_object(
     service: &Publisher,
     object: ParsedObject,
     parameters: &PublishParameters,
@@ -216,7 +216,7 @@ pub fn list_possible_recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Ve
             roles: hub.roles.clone(),
             groups: snapshot.groups_of(hub),
             pq: hub.pq,
-            refused_by: snapshot.groups_refusing(hub),
+            refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
         })
         .collect()
 }

@@ -44,7 +44,7 @@ pub(in crate::publish) fn find_holders_exceeding_plan(
     let mut holders = BTreeSet::new();
     for copy in copies.filter(|copy| copy.standing == ObjectStatus::Own) {
         match load_recipients(&service.catalog, copy)? {
-            Recipients::Recorded(tables) => holders.extend(find_hubs_given_more(&tables, &units_now)),
+            Recipients::Recorded(tables) => holders.extend(find_hubs_losing_units(&tables, &units_now)),
             // A restore has lost which units these hubs got, so they count only if they get nothing now.
             Recipients::Unknown(known) => holders.extend(known.into_iter().filter(|hub| !units_now.contains_key(hub))),
         }
@@ -53,7 +53,7 @@ pub(in crate::publish) fn find_holders_exceeding_plan(
 }
 
 /// The hubs to which one of these releases gave more units than they get now.
-fn find_hubs_given_more(tables: &[ReleaseAudit], units_now: &BTreeMap<HubId, usize>) -> Vec<HubId> {
+fn find_hubs_losing_units(tables: &[ReleaseAudit], units_now: &BTreeMap<HubId, usize>) -> Vec<HubId> {
     let mut hubs = Vec::new();
     for table in tables {
         for (position, recipient) in table.recipients.iter().enumerate() {

@@ -74,7 +74,8 @@ pub(in crate::publish) fn replan_after_hold(
     native: &[u8],
     approved: &ApprovedPlan,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    let is_related = related::applies_to_format(service.find_format(approved.file.media_type.as_deref()));
+    let is_related =
+        related::format_has_cross_document_dependencies(service.find_format(approved.file.media_type.as_deref()));
     let markings = if is_related && approved.approvers.is_empty() { Markings::MayChange } else { Markings::AsSaved };
     replan_and_attach_approvals(service, native, approved, markings)
 }
@@ -115,14 +116,14 @@ fn replan_and_attach_approvals(
     }
 
     for (saved, current) in file.objects.iter().zip(&mut plans) {
-        check_against_saved(approved, saved, current, markings)?;
+        check_against_saved_plan(approved, saved, current, markings)?;
         attach_approval(approved, saved, current);
     }
     Ok((plans, parameters))
 }
 
 /// Fails if the new plan for an object is not covered by the saved one and its approvals.
-fn check_against_saved(
+fn check_against_saved_plan(
     approved: &ApprovedPlan,
     saved: &PlannedObject,
     current: &PlannedPublish,

@@ -40,7 +40,7 @@ pub(in crate::publish) fn flag_suppressed_unless_exempt(
     is_exempt: SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
     // Without anything erased or withdrawn, there is nothing to check.
-    let Some(mut screening) = service.suppressions.start_screening()? else { return Ok(()) };
+    let Some(mut screening) = service.suppressions.create_screener_unless_list_empty()? else { return Ok(()) };
 
     for planned in plans {
         let object = &planned.parsed.object;
@@ -54,7 +54,7 @@ pub(in crate::publish) fn flag_suppressed_unless_exempt(
         // withdrawn version may return. Both read the store, so they are closures that run only when needed.
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
         let has_stated_version =
-            || Ok(has_versions && !numbering::is_numbered_here(service, &object.uuid, object.version)?);
+            || Ok(has_versions && !numbering::was_version_assigned_locally(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| {
             Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_import_again(uuid, version)?))

@@ -21,7 +21,7 @@ struct Fullness {
 
 /// Leaves one record at the RELEASE leaf, and none that is served at the leaves of its views.
 pub(super) fn restore_local_copy(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
-    keep_fullest_copy(service, release, &release.object)?;
+    keep_most_complete_copy(service, release, &release.object)?;
 
     // The partner sends a lost import again, which a record of it would prevent.
     let copies = release.load_own_copies(service)?;
@@ -40,7 +40,7 @@ pub(super) fn restore_local_copy(service: &Publisher, release: &LoggedRelease) -
 }
 
 /// Keeps at `target` the fullest of the copy there and the recovered views of a release, and removes the others.
-pub(super) fn keep_fullest_copy(
+pub(super) fn keep_most_complete_copy(
     service: &Publisher,
     release: &LoggedRelease,
     target: &ObjectRef,

@@ -43,13 +43,13 @@ impl PublishLeaf {
             if index.0 >= range.end {
                 break;
             }
-            leaves.extend(Self::decode_if_reaching(log, index, &opening.share, range.start));
+            leaves.extend(Self::decode_unless_ending_before_index(log, index, &opening.share, range.start));
         }
         Ok(leaves)
     }
 
     /// Decodes a leaf's share, if it is a release or a view that reaches the index `start` or comes after it.
-    fn decode_if_reaching(log: &LogId, index: LeafIndex, share: &[u8], start: u64) -> Option<Self> {
+    fn decode_unless_ending_before_index(log: &LogId, index: LeafIndex, share: &[u8], start: u64) -> Option<Self> {
         if let Ok(release) = ReleaseShare::decode(share) {
             // Each view adds at most two leaves after the RELEASE: its own, and a key grant.
             let last = index.0 + 2 * u64::from(release.views);
@@ -81,7 +81,7 @@ impl PublishLeaf {
             Self::Release(_) => {
                 stored.is_some_and(|copy| !copy.is_content_lost())
                     && copies.iter().all(|copy| copy.header.is_none())
-                    && !pending::is_begun(&service.store, object)?
+                    && !pending::is_rebuild_started(&service.store, object)?
             }
         })
     }
@@ -102,12 +102,12 @@ fn rebuild_release(service: &Publisher, release: &LoggedRelease) -> Result<(), S
     if let Some(record) = HistoryRecord::of_table(&release.audit) {
         return rebuild_history(service, release, &record);
     }
-    if release.is_notice(service)? {
-        rows::restore_notice_keys(service, release)?;
+    if release.is_supersession_notice(service)? {
+        rows::restore_notice_idempotency_keys(service, release)?;
         return copy::remove_recovered_views(service, release);
     }
 
-    pending::mark_begun(&service.store, &release.object)?;
+    pending::mark_rebuild_started(&service.store, &release.object)?;
     copy::restore_local_copy(service, release)?;
     rows::restore_release_rows(service, release)?;
     pending::mark_finished(&service.store, &release.object)
@@ -122,10 +122,14 @@ fn rebuild_history(service: &Publisher, release: &LoggedRelease, record: &Histor
 
     let known = history::load_history_releases(&service.store, earlier)?;
     if known.iter().all(|other| other.object != release.object) {
-        pending::mark_begun(&service.store, &earlier.object)?;
-        service.store.restore_publish_key(&history::release_key(&earlier.object, known.len()), &log, index)?;
+        pending::mark_rebuild_started(&service.store, &earlier.object)?;
+        service.store.restore_publish_key(
+            &history::history_release_idempotency_key(&earlier.object, known.len()),
+            &log,
+            index,
+        )?;
     }
 
-    copy::keep_fullest_copy(service, release, &earlier.object)?;
+    copy::keep_most_complete_copy(service, release, &earlier.object)?;
     pending::mark_finished(&service.store, &earlier.object)
 }

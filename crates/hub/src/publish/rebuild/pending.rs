@@ -23,17 +23,17 @@ pub(crate) struct PendingInput {
 }
 
 /// Not synced: the first write of the copy syncs it.
-pub(super) fn mark_begun(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
+pub(super) fn mark_rebuild_started(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
     store.cursors.set_cursor(&row_key(BEGUN, copy), &[])
 }
 
-pub(super) fn is_begun(store: &Store, copy: &ObjectRef) -> Result<bool, StoreError> {
+pub(super) fn is_rebuild_started(store: &Store, copy: &ObjectRef) -> Result<bool, StoreError> {
     Ok(store.cursors.cursor(&row_key(BEGUN, copy))?.is_some())
 }
 
 /// Hands a copy on to withdrawals, if its rebuilding was begun.
 pub(super) fn mark_finished(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
-    if !is_begun(store, copy)? {
+    if !is_rebuild_started(store, copy)? {
         return Ok(());
     }
 

@@ -59,7 +59,7 @@ impl LoggedRelease {
 
     /// Whether this is a "superseded" notice. That has one unit, and follows the release of the next version, or of other content in
     /// the same version. A publish refuses both for anything else.
-    pub(super) fn is_notice(&self, service: &Publisher) -> Result<bool, StoreError> {
+    pub(super) fn is_supersession_notice(&self, service: &Publisher) -> Result<bool, StoreError> {
         if self.views.is_empty() || !self.table.situation.only || self.table.unit_classes().count() != 1 {
             return Ok(false);
         }

@@ -14,9 +14,9 @@ use crate::catalog::ownership::load_own_versions;
 use crate::publish::Publisher;
 use crate::publish::commit::leaves::derive_publish_key;
 use crate::publish::commit::{input_leaves, logged_owner};
-use crate::publish::intake::normalise::feed_key;
+use crate::publish::intake::normalise::feed_metadata_row_key;
 use crate::publish::intake::numbering::{assigned_version_key, load_assigned_version};
-use crate::publish::supersede::notices::notice_key;
+use crate::publish::supersede::notices::notice_idempotency_key;
 use crate::publish::versions::stored::rebuild_stored_object;
 
 pub(super) fn restore_release_rows(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
@@ -49,7 +49,7 @@ pub(super) fn restore_rows_from_view(service: &Publisher, view: &ObjectRef) -> R
 }
 
 /// The key of a notice names the last version that its recipients were given.
-pub(super) fn restore_notice_keys(service: &Publisher, notice: &LoggedRelease) -> Result<(), StoreError> {
+pub(super) fn restore_notice_idempotency_keys(service: &Publisher, notice: &LoggedRelease) -> Result<(), StoreError> {
     let mut earlier = load_own_versions(&service.catalog, &notice.object.uuid)?;
     earlier.retain(|copy| copy.object.version < notice.object.version);
 
@@ -57,7 +57,7 @@ pub(super) fn restore_notice_keys(service: &Publisher, notice: &LoggedRelease) -
         for copy in earlier.iter().rev() {
             if service.catalog.load_views_of_copy(copy)?.iter().any(|held| !held.hubs.is_disjoint(&view.hubs)) {
                 let hubs = Vec::from_iter(view.hubs.iter().copied());
-                let key = notice_key(&copy.object.uuid, copy.object.version, &hubs);
+                let key = notice_idempotency_key(&copy.object.uuid, copy.object.version, &hubs);
                 service.store.restore_publish_key(&key, &view.leaf.log, view.leaf.index)?;
                 break;
             }
@@ -89,8 +89,8 @@ fn restore_numbering_and_feed_row(service: &Publisher, copy: &ObjectRecord) -> R
     let cursors = &service.store.cursors;
 
     let is_edition = service.catalog.is_feed_edition(copy)?;
-    if is_edition && cursors.cursor(&feed_key(&uuid))?.is_none() {
-        cursors.set_cursor(&feed_key(&uuid), &[])?;
+    if is_edition && cursors.cursor(&feed_metadata_row_key(&uuid))?.is_none() {
+        cursors.set_cursor(&feed_metadata_row_key(&uuid), &[])?;
     }
 
     let is_behind = match load_assigned_version(service, &uuid)? {

@@ -148,7 +148,7 @@ pub(in crate::publish) fn forecast_affected_objects(
     parameters: &PublishParameters,
     is_confirmed: bool,
 ) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
-    if !related::applies_to_format(service.find_format(parameters.media_type.as_deref())) {
+    if !related::format_has_cross_document_dependencies(service.find_format(parameters.media_type.as_deref())) {
         return Ok(Vec::new());
     }
 
@@ -178,12 +178,12 @@ pub(in crate::publish) fn publish_document(
 
     // Later STIX documents must be able to tell an object's own marking from the label that the operator added.
     // This record stays even if the document is refused.
-    if related::applies_to_format(request.document_format(service)) {
+    if related::format_has_cross_document_dependencies(request.document_format(service)) {
         related::record_self_marked_objects(&service.store, &request.native.bytes())?;
     }
 
     let is_urgent = matches!(&request.mode, PublishMode::Order(parameters) if parameters.urgent);
-    parallel::with_urgency(is_urgent, || {
+    parallel::run_with_urgency_flag(is_urgent, || {
         // 2. Parse the document, and let policy decide which hub gets which units.
         let draft = DocumentPlans::plan_request(service, request)?;
 
@@ -192,7 +192,7 @@ pub(in crate::publish) fn publish_document(
         if let PublishCaller::Operator { confirms } = caller {
             affected =
                 forecast_affected_objects(service, &request.native.bytes(), &draft.plans, &draft.parameters, confirms)?;
-            unconfirmed::record_withdrawals(service, &draft.plans, &affected)?;
+            unconfirmed::record_unconfirmed_withdrawals(service, &draft.plans, &affected)?;
         }
 
         // 4. Put the plans on hold, or check, encrypt and log them now.
@@ -359,14 +359,14 @@ fn release_now(
 
     // Only a retry reads the document again, so save memory while its views are encrypted.
     request.native.compress_if_large_and_unshared();
-    let (objects, refused) = execute_and_describe(service, plans, parameters)?;
+    let (objects, refused) = execute_plans_and_describe_outcomes(service, plans, parameters)?;
 
     resolved_cases.close(&service.review, &refused)?;
     Ok(PublishResponse { objects, plan: None, hold: None })
 }
 
 /// Executes plans, and returns a description of each outcome and the UUIDs of the refused objects.
-fn execute_and_describe(
+fn execute_plans_and_describe_outcomes(
     service: &Publisher,
     plans: Vec<PlannedPublish>,
     parameters: &PublishParameters,

@@ -86,7 +86,7 @@ fn simulate_changes(
     let requested = BTreeSet::from_iter(contents.keys().copied());
     let mut lookup = StixLookup::new(service)?;
     for (uuid, content) in &contents {
-        lookup.add_unstored(*uuid, content.clone())?;
+        lookup.add_request_document(*uuid, content.clone())?;
     }
 
     let mut simulation =
@@ -156,7 +156,7 @@ impl Simulation<'_> {
 
         let count = self.count_changes(&uuid) + 1;
         self.changes.insert(uuid, SimulatedChange { position, count, description: next.describe_effects(service)? });
-        self.lookup.add_unstored(uuid, content.clone())?;
+        self.lookup.add_request_document(uuid, content.clone())?;
         self.contents.insert(uuid, content);
         Ok(())
     }

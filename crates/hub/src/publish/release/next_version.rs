@@ -15,7 +15,9 @@ use crate::publish::plan::planner::plan_objects;
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::versions::affected;
 use crate::publish::versions::history::{self, PublishedVersion};
-use crate::publish::{PlannedPublish, PublishError, Publisher, attach_supersession_preview, plan_as_marked};
+use crate::publish::{
+    PlannedPublish, PublishError, Publisher, attach_supersession_preview, plan_already_marked_object,
+};
 use crate::review;
 
 /// A version that is planned, and not published.
@@ -64,7 +66,7 @@ impl NextVersion {
 
         // Mark and plan it like a new document, addressed like the stored one.
         let parameters = build_next_parameters(service, uuid, (current, version))?;
-        let planned = mark_and_plan(lookup, &native, &parameters)?;
+        let planned = mark_document_and_plan_release(lookup, &native, &parameters)?;
 
         // Note whether it became stricter or wider, and whether a reviewer has decided to keep parts at this hub.
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
@@ -94,7 +96,8 @@ impl NextVersion {
 
         let mut recalled = match effect {
             RepublishEffect::Recalled => {
-                plan_as_marked(service, self.planned.parsed.clone(), &self.parameters.without_recipients())?.pop()
+                plan_already_marked_object(service, self.planned.parsed.clone(), &self.parameters.without_recipients())?
+                    .pop()
             }
             _ => None,
         };
@@ -102,12 +105,12 @@ impl NextVersion {
         attach_supersession_preview(service, planned, &self.parameters)?;
 
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
-        Ok(AffectedObject { objects, ..affected::describe_effects(service, planned, effect)? })
+        Ok(AffectedObject { objects, ..affected::describe_withdrawals_caused_by_version(service, planned, effect)? })
     }
 }
 
 /// Marks one STIX document against what `lookup` finds, and plans its release.
-fn mark_and_plan(
+fn mark_document_and_plan_release(
     lookup: &mut StixLookup<'_>,
     native: &[u8],
     parameters: &PublishParameters,

@@ -98,12 +98,12 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         refused: refusal.map(|error| error.to_string()),
 
         // What needs a person: parts for review, and rules that demand a second approval.
-        unclear: describe_unclear_units(planned),
+        unclear: describe_units_awaiting_review(planned),
         second_person: describe_second_person_rules(&plan.audit, engine),
         quality: planned.quality.clone(),
         warnings: collect_warnings(planned),
         overridden: planned.collect_interventions().map(|interventions| interventions.to_string()),
-        not_released: describe_obstacle(planned),
+        not_released: describe_not_released_reason(planned),
 
         // What becomes of earlier versions at other hubs.
         earlier: describe_earlier_versions(planned),
@@ -115,7 +115,7 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
 }
 
 /// The units that wait for a review, by the rule that asks for it.
-fn describe_unclear_units(planned: &PlannedPublish) -> Vec<UnclearUnits> {
+fn describe_units_awaiting_review(planned: &PlannedPublish) -> Vec<UnclearUnits> {
     let unclear = planned.plan.unclear().into_iter().map(|question| UnclearUnits {
         rule: question.rule.id.clone(),
         words: question.rule.words.clone(),
@@ -125,7 +125,7 @@ fn describe_unclear_units(planned: &PlannedPublish) -> Vec<UnclearUnits> {
 }
 
 /// Why an object goes to no hub, if that is so.
-fn describe_obstacle(planned: &PlannedPublish) -> Option<NotReleasedReason> {
+fn describe_not_released_reason(planned: &PlannedPublish) -> Option<NotReleasedReason> {
     let obstacle = planned.obstacle.clone()?;
     Some(NotReleasedReason { reason: obstacle.reason, command: obstacle.command, kept_here: planned.is_kept_here })
 }
@@ -345,13 +345,14 @@ fn describe_published_object(
     let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };
 
     if append.state == LeafState::Repeated {
-        object.queued = find_queued_after_repeat(service, &published.planned.plan.object, &object.views)?;
+        object.queued =
+            find_recipients_lacking_republished_object(service, &published.planned.plan.object, &object.views)?;
     }
     Ok(object)
 }
 
 /// The recipients that are known to lack an object that was published again.
-fn find_queued_after_repeat(
+fn find_recipients_lacking_republished_object(
     service: &Publisher,
     uuid: &ObjectUuid,
     views: &[PublishedView],

@@ -36,7 +36,7 @@ pub(in crate::publish) fn flag_withdrawals_needing_confirmation(affected: &mut [
 }
 
 /// Records the flagged withdrawals, and clears stale rows from earlier attempts for the others.
-pub(in crate::publish) fn record_withdrawals(
+pub(in crate::publish) fn record_unconfirmed_withdrawals(
     service: &Publisher,
     plans: &[PlannedPublish],
     affected: &[Vec<AffectedObject>],
@@ -49,7 +49,10 @@ pub(in crate::publish) fn record_withdrawals(
             let row = UnconfirmedWithdrawal { uuid, version: ObjectVersion(object.version), cause };
             // Keep an existing row, because it records which version the other hubs still hold.
             if UnconfirmedWithdrawal::load(service, &uuid)?.is_none() {
-                rows.push((row_name(&uuid), object.needs_confirmation.then(|| codec::encode(&row))));
+                rows.push((
+                    unconfirmed_withdrawal_row_name(&uuid),
+                    object.needs_confirmation.then(|| codec::encode(&row)),
+                ));
             }
         }
     }
@@ -59,7 +62,7 @@ pub(in crate::publish) fn record_withdrawals(
 impl UnconfirmedWithdrawal {
     /// Loads an object's unconfirmed withdrawal. `None` until both its version and its cause are stored, as a publish can fail.
     pub(crate) fn load(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        let row = service.store.cursors.cursor(&row_name(uuid))?;
+        let row = service.store.cursors.cursor(&unconfirmed_withdrawal_row_name(uuid))?;
         let Some(row) = row.and_then(|row| minicbor::decode::<Self>(&row).ok()) else { return Ok(None) };
         for (uuid, version) in [(row.uuid, row.version), row.cause] {
             if service.catalog.load_version_history(&uuid)?.iter().all(|record| record.object.version != version) {
@@ -70,7 +73,7 @@ impl UnconfirmedWithdrawal {
     }
 
     pub(crate) fn remove(self, service: &Publisher) -> Result<(), StoreError> {
-        service.store.cursors.remove_cursor(&row_name(&self.uuid))
+        service.store.cursors.remove_cursor(&unconfirmed_withdrawal_row_name(&self.uuid))
     }
 }
 
@@ -90,6 +93,6 @@ impl Publisher {
     }
 }
 
-fn row_name(uuid: &ObjectUuid) -> String {
+fn unconfirmed_withdrawal_row_name(uuid: &ObjectUuid) -> String {
     format!("{ROWS}{}", uuid.hyphenated())
 }

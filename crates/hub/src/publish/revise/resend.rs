@@ -23,7 +23,8 @@ use crate::publish::supersede::outdated_hubs::HubsBehind;
 use crate::publish::versions::holders::VersionHolders;
 use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{
-    EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_as_marked,
+    EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans,
+    plan_already_marked_object,
 };
 
 /// Memory for versions that are released together. The one that exceeds it ends the batch.
@@ -32,7 +33,7 @@ const BATCH_BYTES: u64 = 4 << 20;
 const UPGRADE_ROW: &str = "resend/log-sizes";
 
 /// Records, once, where the publishes of releases up to 0.4.0 end. Their operators did not expect them to go out later.
-pub(crate) fn record_upgrade_point(service: &Publisher) -> Result<(), StoreError> {
+pub(crate) fn record_log_sizes_at_upgrade(service: &Publisher) -> Result<(), StoreError> {
     let store = &service.store;
     if store.is_read_only() || store.cursors.cursor(UPGRADE_ROW)?.is_some() {
         return Ok(());
@@ -58,7 +59,7 @@ pub(crate) fn resend_newest_versions(service: &Publisher, objects: &BTreeSet<Obj
     let mut batch = Vec::new();
     let mut bytes = 0;
     for uuid in objects {
-        match plan_missed_version(service, uuid) {
+        match plan_resend_of_missed_version(service, uuid) {
             Ok(Some(planned)) => {
                 bytes += planned.parsed.object.units.octets();
                 batch.push(planned);
@@ -82,7 +83,10 @@ fn release_batch(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<
 
 /// Plans the newest version of an object again, for the hubs that missed it because they were blocked or suspended.
 /// `None` if no reachable hub is owed the version, or if releasing it needs a person.
-fn plan_missed_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<PlannedPublish>, PublishError> {
+fn plan_resend_of_missed_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+) -> Result<Option<PlannedPublish>, PublishError> {
     let Some(behind) = HubsBehind::find(service, uuid)? else { return Ok(None) };
     let snapshot = service.membership.snapshot();
     let engine = service.policy.engine_for_release(&snapshot)?;
@@ -138,7 +142,7 @@ fn plan_for_intended_hubs(
     mut parameters: PublishParameters,
 ) -> Result<Option<PlannedPublish>, PublishError> {
     parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
-    let Some(planned) = plan_as_marked(service, parsed, &parameters)?.pop() else { return Ok(None) };
+    let Some(planned) = plan_already_marked_object(service, parsed, &parameters)?.pop() else { return Ok(None) };
     if behind.may_resend(engine, &planned.plan.audit) {
         return Ok(Some(planned));
     }
@@ -147,7 +151,7 @@ fn plan_for_intended_hubs(
     let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
     let to = hubs.filter(|hub| !behind.find_classes_intended_for_hub(engine, hub).is_empty()).collect();
     parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
-    Ok(plan_as_marked(service, planned.parsed, &parameters)?.pop())
+    Ok(plan_already_marked_object(service, planned.parsed, &parameters)?.pop())
 }
 
 /// The parameters of the release `table`, addressed to everyone that any release of the version was addressed to.
@@ -181,7 +185,7 @@ pub(crate) fn send_notices_or_schedule_supersession(
     let mut holders = Vec::new();
     for uuid in objects {
         let Some(behind) = HubsBehind::find(service, uuid)? else { continue };
-        let plan = plan_notices(service, &behind)?;
+        let plan = plan_supersession_notices(service, &behind)?;
         notices.extend(plan.notices);
         holders.extend(plan.holders.into_iter().map(|holders| (*uuid, holders)));
     }
@@ -201,7 +205,7 @@ pub(crate) fn send_notices_or_schedule_supersession(
 /// Prepares "superseded" notices for hubs that have missed an object's newest version and still serve an older one
 /// (the holders). A notice is an empty version that displaces the outdated copy, so it needs a version number of
 /// its own. Hubs for which none can be made are recorded as not notified.
-fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
+fn plan_supersession_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
     let newest = behind.newest.object;
     let format = service.find_format(Some(&behind.newest.format));
 

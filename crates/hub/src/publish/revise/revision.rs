@@ -81,7 +81,7 @@ struct VersionAdvance {
 
 impl VersionAdvance {
     /// Whether a unit's modification time must advance. `has_advanced` says whether an earlier unit's has.
-    fn applies_to(self, unit: &Unit, edit: &UnitEdit, has_advanced: bool) -> bool {
+    fn must_advance_modification_time(self, unit: &Unit, edit: &UnitEdit, has_advanced: bool) -> bool {
         match edit {
             UnitEdit::Replace(_) => true,
             // If the top-level unit has no modification time, advance that of the first unit which has one.
@@ -110,7 +110,7 @@ pub(crate) fn prepare_revision(
     let version = object.version;
 
     // Apply the edits, and advance the modification times that have to change with them.
-    let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
+    let is_numbered_here = numbering::was_version_assigned_locally(service, uuid, version)?;
     let next = VersionAdvance { now: service.log.now(), is_numbered_here };
     let edited = apply_edits(format.schema(), &mut object, edit, Some(next))?;
 
@@ -153,7 +153,7 @@ fn normalise_and_validate_revision(
 
         // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
         if next.uuid != *uuid
-            && let Some(inputs) = load_inputs(service, uuid, version)?
+            && let Some(inputs) = load_derivation_inputs(service, uuid, version)?
         {
             parameters.derived_from = Some(Box::new(inputs));
         }
@@ -180,7 +180,7 @@ fn normalise_revision(
 }
 
 /// The objects that a local version is derived from, if any are recorded.
-fn load_inputs(
+fn load_derivation_inputs(
     service: &Publisher,
     uuid: &ObjectUuid,
     version: ObjectVersion,
@@ -285,7 +285,7 @@ fn apply_edits(
         let unit_edit = edit(schema, unit);
         edited.apply_and_record_edit(number, unit, &unit_edit);
         if let Some(next) = next
-            && next.applies_to(unit, &unit_edit, has_advanced_time)
+            && next.must_advance_modification_time(unit, &unit_edit, has_advanced_time)
         {
             has_advanced_time |= advance_modification_times(schema, unit, version, next.now);
         }

@@ -21,7 +21,9 @@ use crate::catalog::ownership::{has_unknown_recipients, load_own_versions, load_
 use crate::order::PublishParameters;
 use crate::publish::plan::repeat;
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
-use crate::publish::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
+use crate::publish::{
+    Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_already_marked_object,
+};
 
 #[derive(Default)]
 pub(in crate::publish) struct SupersessionPlan {
@@ -54,7 +56,7 @@ pub(crate) fn record_outdated_holders(
         // Permanent errors are reported when the plan is executed.
         Err(_) => SupersessionPlan::default(),
     };
-    planned.is_kept_here = planned.plan.releases_nothing() && supersession.has_effect();
+    planned.is_kept_here = planned.plan.releases_nothing() && supersession.stores_version_or_sends_notices();
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
     planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
@@ -92,12 +94,12 @@ pub(in crate::publish) fn plan_supersession(
     let Some(newest) = records.last() else { return Ok(supersession) };
     if newest.object.version == planned.plan.version {
         refuse_stricter_label(service, planned, &records)?;
-        refuse_new_matchability(newest, parameters)?;
+        refuse_making_stored_version_matchable(newest, parameters)?;
     }
 
     // Tell the hubs that are left with an earlier version.
     if newest.object.version <= planned.plan.version {
-        add_notices(service, planned, &records, parameters, &mut supersession)?;
+        add_supersession_notices(service, planned, &records, parameters, &mut supersession)?;
     }
     Ok(supersession)
 }
@@ -112,7 +114,10 @@ fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> 
 }
 
 /// Fails if a stored version is to become matchable. The publish would succeed as a repeat, without that effect.
-fn refuse_new_matchability(stored: &ObjectRecord, parameters: &PublishParameters) -> Result<(), PublishError> {
+fn refuse_making_stored_version_matchable(
+    stored: &ObjectRecord,
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
     if parameters.matchable && !has_purpose(stored, MATCHABLE_PURPOSE) {
         return Err(PublishError::OtherContent {
             uuid: stored.object.uuid.hyphenated(),
@@ -125,7 +130,7 @@ fn refuse_new_matchability(stored: &ObjectRecord, parameters: &PublishParameters
 /// Makes sure that hubs which get nothing of a new version, say because it is now TLP:RED, stop serving the old
 /// one. For each group of them, adds a "superseded" notice to `supersession`: an empty version that displaces
 /// theirs. `records` are our copies of the object, oldest first.
-fn add_notices(
+fn add_supersession_notices(
     service: &Publisher,
     planned: &PlannedPublish,
     records: &[ObjectRecord],
@@ -136,7 +141,7 @@ fn add_notices(
     let version = planned.plan.version;
 
     // Split the hubs into those that get something of this version, and those that may need a notice.
-    let (recipients, mut candidates) = partition_hubs(planned);
+    let (recipients, mut candidates) = split_recipients_from_other_hubs(planned);
 
     // If this version was published before, its new recipients may have got a notice then.
     if records.last().is_some_and(|record| record.object.version == version) {
@@ -150,7 +155,7 @@ fn add_notices(
         }
 
         // Fail if a recipient already got a notice under this version number: it cannot get content under it too.
-        refuse_taken_version(service, planned, &holders, &recipients)?;
+        refuse_version_used_by_notice(service, planned, &holders, &recipients)?;
 
         // Those that get the new version need no notice.
         holders.hubs.retain(|hub| !recipients.contains(hub));
@@ -163,7 +168,7 @@ fn add_notices(
 }
 
 /// The hubs that get a view of a planned version, and those that get nothing.
-fn partition_hubs(planned: &PlannedPublish) -> (BTreeSet<HubId>, BTreeSet<HubId>) {
+fn split_recipients_from_other_hubs(planned: &PlannedPublish) -> (BTreeSet<HubId>, BTreeSet<HubId>) {
     let mut recipients = BTreeSet::new();
     let mut others = BTreeSet::new();
     for hub in &planned.plan.hubs {
@@ -177,7 +182,7 @@ fn partition_hubs(planned: &PlannedPublish) -> (BTreeSet<HubId>, BTreeSet<HubId>
 }
 
 /// Fails if a recipient got a notice under the planned version's number, since it cannot get content under it too.
-fn refuse_taken_version(
+fn refuse_version_used_by_notice(
     service: &Publisher,
     planned: &PlannedPublish,
     holders: &VersionHolders,
@@ -202,7 +207,7 @@ pub(in crate::publish) fn choose_notice_version(held: ObjectVersion, new: Object
 
 impl SupersessionPlan {
     /// Whether executing the plan has an effect even if the version goes to no hub.
-    fn has_effect(&self) -> bool {
+    fn stores_version_or_sends_notices(&self) -> bool {
         self.stores_version || !self.notices.is_empty()
     }
 
@@ -216,8 +221,14 @@ impl SupersessionPlan {
         parameters: &PublishParameters,
     ) -> Result<(), PublishError> {
         let VersionHolders { version: held, class, hubs, .. } = holders;
-        let planned =
-            plan_notice(service, format, (uuid, choose_notice_version(*held, later)), class, hubs, parameters.urgent)?;
+        let planned = plan_supersession_notice(
+            service,
+            format,
+            (uuid, choose_notice_version(*held, later)),
+            class,
+            hubs,
+            parameters.urgent,
+        )?;
         self.add_planned_notice(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
     }
 
@@ -298,7 +309,7 @@ fn refuse_stricter_label(
     Ok(())
 }
 
-fn plan_notice(
+fn plan_supersession_notice(
     service: &Publisher,
     format: &dyn Format,
     (uuid, version): (ObjectUuid, ObjectVersion),
@@ -314,7 +325,8 @@ fn plan_notice(
 
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
     let parameters = PublishParameters { addressing, urgent, ..PublishParameters::default() };
-    let planned = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?.pop();
+    let planned =
+        plan_already_marked_object(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?.pop();
     Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
 }
 
@@ -346,10 +358,10 @@ pub(in crate::publish) fn was_notice_sent(
     held: ObjectVersion,
     hubs: &[HubId],
 ) -> Result<bool, PublishError> {
-    Ok(service.store.publish_state(&notice_key(uuid, held, hubs))?.is_some())
+    Ok(service.store.publish_state(&notice_idempotency_key(uuid, held, hubs))?.is_some())
 }
 
 /// The idempotency key of a "superseded" notice. Holders of a version are notified once, however many later versions they miss.
-pub(in crate::publish) fn notice_key(uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> PublishKey {
+pub(in crate::publish) fn notice_idempotency_key(uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> PublishKey {
     PublishKey(domain::NATIVE.digest(&[b"superseded", &codec::encode(&(uuid, held, hubs))]))
 }

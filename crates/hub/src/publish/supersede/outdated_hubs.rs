@@ -61,7 +61,8 @@ impl HubsBehind {
             if was_notice_sent(service, uuid, holders.version, &all)? {
                 continue;
             }
-            let (inactive, active): (Vec<HubId>, Vec<HubId>) = all.into_iter().partition(|hub| self.was_inactive(hub));
+            let (inactive, active): (Vec<HubId>, Vec<HubId>) =
+                all.into_iter().partition(|hub| self.was_inactive_at_any_release(hub));
             owed.extend(inactive);
             if !was_notice_sent(service, uuid, holders.version, &active)? {
                 owed.extend(active);
@@ -110,7 +111,7 @@ impl HubsBehind {
         })
     }
 
-    fn was_inactive(&self, hub: &HubId) -> bool {
+    fn was_inactive_at_any_release(&self, hub: &HubId) -> bool {
         let mut recipients = self.tables.iter().flat_map(|table| &table.recipients);
         recipients.any(|recipient| recipient.hub == *hub && recipient.status != HubStatus::Active)
     }

@@ -17,7 +17,7 @@ use crate::publish::{PlannedPublish, Publisher};
 /// Tells the publisher what a new version would take back: from which countries earlier versions are withdrawn
 /// because it is stricter, and which derived objects, such as reports based on it, are withdrawn too. Nothing is
 /// changed here. `effect` is the kind of change, and is passed on in the result.
-pub(in crate::publish) fn describe_effects(
+pub(in crate::publish) fn describe_withdrawals_caused_by_version(
     service: &Publisher,
     planned: &PlannedPublish,
     effect: RepublishEffect,
@@ -35,7 +35,7 @@ pub(in crate::publish) fn describe_effects(
 
     // Find the hubs that have a part which they may no longer have. If there are any, the earlier versions count as
     // withdrawn for the derived objects.
-    let hubs = narrowing::find_excluded_hubs(&service.catalog, &earlier, &planned.plan.audit, || {
+    let hubs = narrowing::find_hubs_losing_units(&service.catalog, &earlier, &planned.plan.audit, || {
         Ok(Some(object.units.clone()))
     })?;
     let derived = if is_new { find_derived_to_withdraw(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };

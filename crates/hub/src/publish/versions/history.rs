@@ -83,7 +83,7 @@ impl PublishedVersion {
 
     /// The object with its released markings, and its last addressing.
     pub fn to_object_and_parameters(&self) -> Result<(ParsedObject, PublishParameters), ServiceError> {
-        let ReleaseRecord { table, overrides, .. } = self.releases.first().ok_or_else(missing_record_error)?;
+        let ReleaseRecord { table, overrides, .. } = self.releases.first().ok_or_else(missing_release_record_error)?;
         let parsed = self.to_parsed_object(table.object, table.version, table.situation.object.kind)?;
         Ok((parsed, PublishParameters::from_release_audit(table, *overrides)))
     }
@@ -107,7 +107,7 @@ impl PublishedVersion {
         version: ObjectVersion,
         kind: ObjectKind,
     ) -> Result<ParsedObject, ServiceError> {
-        let container = self.units.first().ok_or_else(missing_record_error)?;
+        let container = self.units.first().ok_or_else(missing_release_record_error)?;
         let imported = || PublishError::Imported { uuid: uuid.hyphenated() };
         let object = CtiObject {
             uuid,
@@ -124,7 +124,7 @@ impl PublishedVersion {
     }
 }
 
-pub(crate) fn missing_record_error() -> ServiceError {
+pub(crate) fn missing_release_record_error() -> ServiceError {
     ServiceError::not_found("the record of its release").with_hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
 }
 

@@ -41,7 +41,7 @@ pub(in crate::publish) fn group_by_newest_version(
 
     // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
     let mut by_version = BTreeMap::new();
-    for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
+    for record in records.iter().rev().filter(|record| pruned.may_be_any_hubs_newest(record.object.version)) {
         move_recipients_into_version_group(service, record, &mut hubs, &mut by_version)?;
         if hubs.is_empty() {
             break;
@@ -138,7 +138,7 @@ impl PrunedEditions {
             return Ok(cache);
         }
 
-        cache.add_editions(catalog, records, last_pruned)?;
+        cache.cache_pruned_edition_recipients(catalog, records, last_pruned)?;
         if !catalog.store.is_read_only() {
             catalog.store.cursors.set_cursor(&key, &codec::encode(&cache))?;
         }
@@ -146,7 +146,7 @@ impl PrunedEditions {
     }
 
     /// Adds the recipients of the editions up to `last_pruned` that the cache lacks.
-    fn add_editions(
+    fn cache_pruned_edition_recipients(
         &mut self,
         catalog: &Catalog,
         records: &[ObjectRecord],
@@ -166,7 +166,7 @@ impl PrunedEditions {
     }
 
     /// Whether this can be the newest version that some hub was given.
-    fn may_be_held(&self, version: ObjectVersion) -> bool {
+    fn may_be_any_hubs_newest(&self, version: ObjectVersion) -> bool {
         Some(version) > self.last || self.newest.values().any(|newest| *newest == version)
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn find_earlier_versions(
 /// Finds the hubs that were sent a part (unit) of an object which its new version marks so that they may not have
 /// it, as when an address goes from TLP:GREEN to TLP:RED. It compares the decision tables, which say who gets what,
 /// of the last version in `earlier` and of the new one. `load_units` loads the new units in the table's order.
-pub(crate) fn find_excluded_hubs(
+pub(crate) fn find_hubs_losing_units(
     catalog: &Catalog,
     earlier: &[ObjectRecord],
     new_table: &ReleaseAudit,
@@ -50,13 +50,13 @@ pub(crate) fn find_excluded_hubs(
             // The normal case: we know exactly what each hub was sent.
             Recipients::Recorded(tables) => {
                 for old_table in tables {
-                    excluded.extend(find_excluded_recipients(catalog, old, &old_table, new_table, &load_units)?);
+                    excluded.extend(find_recipients_losing_units(catalog, old, &old_table, new_table, &load_units)?);
                 }
             }
 
             // A restore has lost the old table. If something is stricter, assume the worst.
             Recipients::Unknown(known) if restricts_any_unit(catalog, old, &load_units)? => {
-                excluded.extend(assume_all_hubs_if_empty(known, new_table));
+                excluded.extend(known_recipients_or_all_hubs(known, new_table));
             }
             Recipients::Unknown(known) => unrecorded.extend(known),
         }
@@ -69,12 +69,12 @@ pub(crate) fn find_excluded_hubs(
 }
 
 /// The `known` recipients of a release whose table is lost or, if there are none, every hub of the new table.
-fn assume_all_hubs_if_empty(known: BTreeSet<HubId>, new_table: &ReleaseAudit) -> BTreeSet<HubId> {
+fn known_recipients_or_all_hubs(known: BTreeSet<HubId>, new_table: &ReleaseAudit) -> BTreeSet<HubId> {
     if known.is_empty() { new_table.recipients.iter().map(|recipient| recipient.hub).collect() } else { known }
 }
 
 /// The recipients of one release of `old` that got a unit which they lose through its marking in the new version.
-fn find_excluded_recipients(
+fn find_recipients_losing_units(
     catalog: &Catalog,
     old: &ObjectRecord,
     old_table: &ReleaseAudit,
@@ -167,11 +167,11 @@ fn find_class_changes(
     if units.len() != new_table.unit_classes().count() {
         return Ok(None);
     }
-    Ok(Some(compare_unit_classes(&old_index, old_table, &units, new_table)))
+    Ok(Some(collect_changed_class_pairs(&old_index, old_table, &units, new_table)))
 }
 
 /// Looks up each new unit in the old version, and returns its old and new class if their markings differ.
-fn compare_unit_classes(
+fn collect_changed_class_pairs(
     old_index: &ClassIndex<u64>,
     old_table: &ReleaseAudit,
     units: &Units,

@@ -12,7 +12,7 @@ const LISTS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 512 << 20;
 
 /// The warning list files in a directory: `lists/NAME/list.json`, `NAME/list.json` and `NAME.json`.
-pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn find_warning_list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let inner = folder.join("lists");
     let entries = std::fs::read_dir(if inner.is_dir() { inner.as_path() } else { folder })?;
     let mut paths: Vec<PathBuf> = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
@@ -23,12 +23,14 @@ pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
 /// Loads all warning lists in a directory. Fails if there is none, or if any cannot be read.
 pub(super) fn load_warning_lists(folder: &Path) -> Result<WarningLists, LoadWarningListsError> {
     let folder = folder.to_owned();
-    let paths = list_files(&folder).map_err(|source| LoadWarningListsError::Read { path: folder.clone(), source })?;
+    let paths = find_warning_list_files(&folder)
+        .map_err(|source| LoadWarningListsError::Read { path: folder.clone(), source })?;
 
     let mut lists = Vec::new();
     let mut total_bytes = 0;
     for path in paths {
-        let json = read_file(&path).map_err(|source| LoadWarningListsError::Read { path: path.clone(), source })?;
+        let json = read_size_limited_file(&path)
+            .map_err(|source| LoadWarningListsError::Read { path: path.clone(), source })?;
         total_bytes += json.len();
         if total_bytes > BYTES_MAX || lists.len() >= LISTS_MAX {
             return Err(LoadWarningListsError::TooMany { folder });
@@ -51,7 +53,7 @@ fn resolve_list_file(path: PathBuf) -> Option<PathBuf> {
 }
 
 /// Reads at most one byte more than the size limit, so that the parser rejects an oversized list.
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+fn read_size_limited_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let limit = u64::try_from(LIST_BYTES_MAX).unwrap_or(u64::MAX);
     File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;

@@ -16,7 +16,7 @@ use cresset_protocol::object::schema::Schema;
 use crate::config::{PublishConfig, QualityRequirements};
 use crate::review::quality::report::{GuardedValue, ListedValue, QualityFindings};
 
-pub use lists::{LoadWarningListsError, list_files};
+pub use lists::{LoadWarningListsError, find_warning_list_files};
 
 const LISTED_MAX: usize = 1_000;
 
@@ -58,8 +58,10 @@ impl QualityChecks {
         released.sort_unstable();
         released.dedup();
 
-        let mut findings =
-            QualityFindings { lacks: self.requirements.find_gaps(schema, object), ..QualityFindings::default() };
+        let mut findings = QualityFindings {
+            lacks: self.requirements.find_unmet_requirements(schema, object),
+            ..QualityFindings::default()
+        };
         for (position, unit) in object.units.numbered(&released) {
             add_unit_findings(&mut findings, guard, schema, position as usize, &unit);
         }

@@ -20,7 +20,7 @@ impl QualityRequirements {
         self.gate == QualityEnforcement::Require
     }
 
-    pub(super) fn find_gaps(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<QualityGap> {
+    pub(super) fn find_unmet_requirements(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<QualityGap> {
         if self.gate == QualityEnforcement::Off {
             return Vec::new();
         }
@@ -29,16 +29,16 @@ impl QualityRequirements {
         let labels = labels.iter().map(|label| label.to_lowercase()).collect();
 
         let needs = self.needs.iter().filter_map(|need| match need {
-            RequiredField::Title => find_title_gap(schema, &object.units),
-            RequiredField::Confidence => find_label_gap(CONFIDENCE, &labels)
+            RequiredField::Title => report_missing_title(schema, &object.units),
+            RequiredField::Confidence => report_missing_label(CONFIDENCE, &labels)
                 .map(|lack| QualityGap { what: "a statement of confidence".to_owned(), ..lack }),
             RequiredField::Seen => find_undated_indicators(schema, &object.units),
         });
-        needs.chain(self.labels.iter().filter_map(|choice| find_label_gap(choice, &labels))).collect()
+        needs.chain(self.labels.iter().filter_map(|choice| report_missing_label(choice, &labels))).collect()
     }
 }
 
-fn find_title_gap(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
+fn report_missing_title(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let title = fields::of_object(schema, units, FieldRoles::TITLE).unwrap_or_default();
     let field = schema.field_name(FieldRoles::TITLE).map_or("its title".to_owned(), |name| format!("`{name}`"));
     let is_blank = title.chars().all(|c| c.is_whitespace() || c.is_control());
@@ -46,7 +46,7 @@ fn find_title_gap(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     is_blank.then(|| QualityGap { what: "a title".to_owned(), advice, units: Vec::new() })
 }
 
-fn find_label_gap(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
+fn report_missing_label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
     let is_of = |taxonomy: &str, label: &str| {
         label.strip_prefix(&taxonomy.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '=']))
     };

@@ -25,7 +25,7 @@ fn event(fields: Value) -> Vec<u8> {
 fn lacks(settings: &str, fields: Value) -> Vec<String> {
     let demands: QualityRequirements = toml::from_str(settings).unwrap();
     let object = MispFormat.parse(&event(fields)).unwrap();
-    demands.find_gaps(MispFormat.schema(), &object).into_iter().map(|lack| lack.what).collect()
+    demands.find_unmet_requirements(MispFormat.schema(), &object).into_iter().map(|lack| lack.what).collect()
 }
 
 #[test]

@@ -66,7 +66,7 @@ impl JournalDirectory {
     }
 
     /// Records whether this journal has every change.
-    pub(super) fn set_has_all_changes(&self, is_live: bool) -> Result<(), DataDirError> {
+    pub(super) fn set_completeness_marker(&self, is_live: bool) -> Result<(), DataDirError> {
         match (self.0.has_file(LIVE)?, is_live) {
             (false, true) => create_private_directory(self.0.directory()).and_then(|()| self.0.write(LIVE, b"")),
             (true, false) => self.0.remove(LIVE),
@@ -86,7 +86,7 @@ impl JournalDirectory {
     }
 }
 
-pub(super) fn id_of_file(path: &str) -> String {
+pub(super) fn entry_id_for_file_path(path: &str) -> String {
     path.replace('/', "-")
 }
 
@@ -99,7 +99,7 @@ fn checksum(content: &[u8]) -> [u8; 32] {
 }
 
 /// Whether the anti-rollback fence directory has the journal that the hub last wrote to, undamaged.
-pub fn is_live_and_intact(fence_dir: &Path) -> bool {
+pub fn is_journal_current_and_intact(fence_dir: &Path) -> bool {
     let directory = JournalDirectory::from_parent(fence_dir);
     directory.0.has_file(LIVE).unwrap_or(false)
         && directory.list_entry_ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
@@ -107,7 +107,7 @@ pub fn is_live_and_intact(fence_dir: &Path) -> bool {
 
 /// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then warns of it.
 pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
-    JournalDirectory::from_parent(fence_dir).set_has_all_changes(false)
+    JournalDirectory::from_parent(fence_dir).set_completeness_marker(false)
 }
 
 /// Updates the journal's copy in a backup directory. All backups there share it, so restoring an older one undoes no restriction.
@@ -117,6 +117,7 @@ pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
 
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
 pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
-    let kept: Vec<_> = FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(id_of_file).collect();
+    let kept: Vec<_> =
+        FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(entry_id_for_file_path).collect();
     JournalDirectory::from_parent(backups).copy_newer_entries_to(&JournalDirectory::from_parent(fence_dir), &kept)
 }

@@ -23,12 +23,12 @@ use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use self::directory::{JournalDirectory, SealedEntry, id_of_file};
+use self::directory::{JournalDirectory, SealedEntry, entry_id_for_file_path};
 use self::items::{FILES, ROWS, is_journaled_item};
 use super::error::DataDirError;
 use super::folder::{StateDirectory, create_private_directory};
 
-pub use directory::{back_up, is_live_and_intact, mark_outdated, merge_from_backup};
+pub use directory::{back_up, is_journal_current_and_intact, mark_outdated, merge_from_backup};
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";
@@ -219,7 +219,7 @@ impl Journal {
         }
 
         items.difference(current).try_for_each(|item| self.write_entry(store, item))?;
-        Ok(self.directory.set_has_all_changes(true)?)
+        Ok(self.directory.set_completeness_marker(true)?)
     }
 
     /// Journals a write. An error does not fail that write, because a restriction must not depend on a second disk.
@@ -250,7 +250,7 @@ impl Journal {
     }
 
     fn mark_incomplete_and_log(&self, error: &JournalError) {
-        let is_marked = self.directory.set_has_all_changes(false).is_ok();
+        let is_marked = self.directory.set_completeness_marker(false).is_ok();
         tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest operator actions");
     }
 
@@ -278,7 +278,7 @@ impl Journal {
 
     fn entry_id(&self, item: &str) -> String {
         match self.locate_file(item) {
-            Some(_) => id_of_file(item),
+            Some(_) => entry_id_for_file_path(item),
             None => HEXLOWER.encode(&AT_REST.digest(&[b"journal row", item.as_bytes()])),
         }
     }

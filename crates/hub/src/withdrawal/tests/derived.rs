@@ -52,7 +52,7 @@ async fn share_all(hub: &HubServices, numbers: &[u8]) {
 
 /// Does now what the background task would do.
 fn cascade(hub: &HubServices) {
-    block_in_place(|| while hub.withdrawals.run_cascade_round().unwrap() {});
+    block_in_place(|| while hub.withdrawals.propagate_withdrawals_to_derived_objects().unwrap() {});
 }
 
 /// The numbers of the inputs that a hub knows of an object's current version.
@@ -195,7 +195,7 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     withdraw(at, 1, Class::Error);
 
     hub.pass(600);
-    block_in_place(|| queue::release_due(&at.publisher)).unwrap();
+    block_in_place(|| queue::release_due_held_publishes(&at.publisher)).unwrap();
     let held = queue::list(&at.publisher).unwrap();
     assert!(
         matches!(held.as_slice(), [(_, one)] if one.refused.as_ref().unwrap().contains("was withdrawn")),
@@ -232,7 +232,7 @@ async fn a_correction_that_overtakes_a_publish_on_hold_inherits_its_inputs() {
     share(at, 11, GREEN, None, &[1]).await;
     send(at, labelled(11, 200, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 600 })).await.unwrap();
     hub.pass(600);
-    block_in_place(|| queue::release_due(&at.publisher)).unwrap();
+    block_in_place(|| queue::release_due_held_publishes(&at.publisher)).unwrap();
     assert_eq!((inputs(at, 10), inputs(at, 11)), (vec![1], vec![2]));
 
     withdraw(at, 1, Class::Error);

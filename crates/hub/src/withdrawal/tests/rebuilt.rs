@@ -66,7 +66,7 @@ async fn lose_disk_after(hub: TestHub, unseen: impl FnOnce(&HubServices)) -> (Te
 fn recover(hub: &HubServices, openings: &[BackedUpLeaf]) {
     hub.store.logs.put_backed_up(&hub.log.id, openings).unwrap();
     block_in_place(|| {
-        rebuild::rebuild_all(&hub.lifecycle).unwrap();
+        rebuild::rebuild_catalog_from_own_logs(&hub.lifecycle).unwrap();
         restrict_rebuilt(hub);
     });
 }
@@ -112,7 +112,7 @@ async fn the_records_and_keys_are_those_of_the_publishes() {
         Vec::from_iter(records.into_iter().map(|it| (it.object, it.standing, it.header, it.units, it.title)))
     };
     let before = rows(&hub);
-    block_in_place(|| rebuild::rebuild_all(&hub.services.lifecycle)).unwrap();
+    block_in_place(|| rebuild::rebuild_catalog_from_own_logs(&hub.services.lifecycle)).unwrap();
     assert_eq!(rows(&hub), before);
 
     let (hub, openings) = lose_disk(hub).await;
@@ -288,7 +288,7 @@ async fn a_derived_object_follows_an_input_whether_or_not_that_comes_back() {
         assert!(is_served(&hub.services, number + 10));
         withdraw(&peer, number, Class::PersonalData);
         replicate(&peer, &hub.services);
-        block_in_place(|| while hub.services.withdrawals.run_cascade_round().unwrap() {});
+        block_in_place(|| while hub.services.withdrawals.propagate_withdrawals_to_derived_objects().unwrap() {});
         assert_eq!(
             hub.services.withdrawals.latest_withdrawal_class(&id(number + 10)).unwrap(),
             Some(Class::PersonalData)

@@ -85,12 +85,12 @@ async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
 
     let data_dir = hub.config.data_dir.clone();
     let hub = restore(hub, |fence_dir| {
-        assert!(journal::is_live_and_intact(fence_dir));
+        assert!(journal::is_journal_current_and_intact(fence_dir));
         for path in fs::read_dir(fence_dir.join("journal")).unwrap().map(|entry| entry.unwrap().path()) {
             assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("resolver"));
             fs::write(path, [0xff; 64]).unwrap();
         }
-        assert!(!journal::is_live_and_intact(fence_dir));
+        assert!(!journal::is_journal_current_and_intact(fence_dir));
         journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
     })
     .await;

@@ -22,7 +22,7 @@ pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
     for Row { line, cells } in &table.rows {
         let entries: Vec<(Option<AssetKind>, String)> = match &columns {
             Some(kinds) => kinds.iter().copied().zip(cells.iter().cloned()).collect(),
-            None => cells.iter().flat_map(|cell| list_items(strip_comment(cell))).map(classify_entry).collect(),
+            None => cells.iter().flat_map(|cell| list_items(strip_comment(cell))).map(guess_asset_kind).collect(),
         };
 
         for (column, (kind, text)) in (1..).zip(entries) {
@@ -43,7 +43,7 @@ fn strip_comment(line: &str) -> &str {
 }
 
 /// Guesses the asset kind from the first word, so that a mistyped network or domain is an error and not a product name.
-fn classify_entry(text: &str) -> (Option<AssetKind>, String) {
+fn guess_asset_kind(text: &str) -> (Option<AssetKind>, String) {
     let text = text.trim_matches('"');
     let first = text.split_whitespace().next().unwrap_or_default();
     let kind = match ProductNotation::detect(text) {

@@ -128,7 +128,7 @@ impl VictimUnits {
     pub fn select(&self, assets: &Assets) -> Vec<UnitVisibility> {
         let is_covered = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
         let own_units: Vec<bool> = self.entries.iter().map(is_covered).collect();
-        let element_victims = self.find_element_victims(&own_units);
+        let element_victims = self.classify_victim_ownership_by_element(&own_units);
 
         let mut visibilities = Vec::with_capacity(self.entries.len());
         for (entry, is_own) in self.entries.iter().zip(own_units) {
@@ -146,7 +146,7 @@ impl VictimUnits {
     }
 
     /// Finds out whose victims each element lists. Only units with identifiers can tell.
-    fn find_element_victims(&self, own_units: &[bool]) -> Vec<ElementVictims> {
+    fn classify_victim_ownership_by_element(&self, own_units: &[bool]) -> Vec<ElementVictims> {
         let mut element_victims = vec![ElementVictims::default(); self.elements];
         let identified = self.entries.iter().zip(own_units).filter(|(entry, _)| !entry.identifiers.is_empty());
         for (entry, &is_own) in identified {

@@ -62,7 +62,7 @@ pub(super) fn parse_leading_values(text: &str, hint: TypeHint) -> LeadingValues<
     while let Some((entries, rest)) = parse_next_value(values.rest, hint) {
         if let Some(first) = values.entries.first()
             && let Some(entry) = entries.first()
-            && is_description(first, entry)
+            && only_describes_first_value(first, entry)
         {
             break;
         }
@@ -77,7 +77,7 @@ pub(super) fn parse_leading_values(text: &str, hint: TypeHint) -> LeadingValues<
 }
 
 /// A name after a hash, or a file name after any value, is a description and not a further indicator.
-fn is_description(first: &ListValue, entry: &ListValue) -> bool {
+fn only_describes_first_value(first: &ListValue, entry: &ListValue) -> bool {
     let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
     is_name && first.is_for_detection()
 }
@@ -107,13 +107,13 @@ fn parse_next_value(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)
     }
 
     let entry = ListValue::from_word(word, hint)?;
-    let Some(end) = find_end_past_separator(text, hint) else { return Some((vec![entry], after)) };
+    let Some(end) = find_value_end_beyond_separator(text, hint) else { return Some((vec![entry], after)) };
     let (whole, rest) = text.split_at_checked(end)?;
     Some((vec![ListValue::from_word(whole, hint)?], rest))
 }
 
 /// Returns where the first value ends if it includes the separator after its first word.
-fn find_end_past_separator(text: &str, hint: TypeHint) -> Option<usize> {
+fn find_value_end_beyond_separator(text: &str, hint: TypeHint) -> Option<usize> {
     let (word, after) = split_first_word(text);
     let (following, _) = split_first_word(after.strip_prefix([',', ';', '|'])?);
 

@@ -171,7 +171,7 @@ impl ColumnMeaning {
         }
     }
 
-    pub(super) const fn has_values(self) -> bool {
+    pub(super) const fn is_indicator_value_column(self) -> bool {
         matches!(self, Self::Values(_))
     }
 }
@@ -235,7 +235,7 @@ impl Column {
                 && !has_any_word(&words, "indicator indicators ioc iocs"),
             is_label_field: matches!(meaning, Some(ColumnMeaning::Label | ColumnMeaning::Distribution)),
             is_category: meaning == Some(ColumnMeaning::Category),
-            is_quotation: signs::is_quotation_header(header),
+            is_quotation: signs::is_lure_text_column_header(header),
             decided_by: if meaning.is_some() { "header" } else { "unknown" },
             words,
         }

@@ -146,7 +146,7 @@ impl ListValue {
         let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
         let found = parse_indicator(titled_link.unwrap_or(text))?;
 
-        if is_false_match(found.type_name, &found.value, text, is_defanged) {
+        if only_resembles_indicator_type(found.type_name, &found.value, text, is_defanged) {
             return None;
         }
 
@@ -211,7 +211,7 @@ impl ListValue {
 }
 
 /// Whether a `text` only resembles an indicator of the type that it was parsed as.
-fn is_false_match(type_name: &str, value: &str, text: &str, is_defanged: bool) -> bool {
+fn only_resembles_indicator_type(type_name: &str, value: &str, text: &str, is_defanged: bool) -> bool {
     match type_name {
         // Host and file names count only if they parse as dotted names.
         "filename" | "domain" | "hostname" => true,

@@ -257,7 +257,7 @@ impl ListEventBuilder {
 
         for entry in row.entries {
             // This is the index of the value's attribute or, for a new value, the next free index.
-            let position = self.assign_position(&entry);
+            let position = self.assign_attribute_index_in_paragraph(&entry);
 
             // A repeated value keeps the restrictions of all its occurrences.
             if let Some(earlier) = self.attributes.get_mut(position) {
@@ -274,7 +274,7 @@ impl ListEventBuilder {
             }
 
             // The value is new. Count it against the size limits before adding it.
-            self.reserve_attribute(entry.value.len() + comment.len())?;
+            self.count_attribute_against_limits(entry.value.len() + comment.len())?;
             let comment = comment.to_owned();
             self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });
         }
@@ -282,14 +282,14 @@ impl ListEventBuilder {
     }
 
     /// Returns the position of a value's attribute, or the next free one, and adds it to the current paragraph.
-    fn assign_position(&mut self, entry: &ListValue) -> usize {
+    fn assign_attribute_index_in_paragraph(&mut self, entry: &ListValue) -> usize {
         let position = *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
         self.paragraph.positions.push(position);
         position
     }
 
     /// Counts the text of a new attribute, and fails if the list has no room for it.
-    fn reserve_attribute(&mut self, text_bytes: usize) -> Result<(), IntakeError> {
+    fn count_attribute_against_limits(&mut self, text_bytes: usize) -> Result<(), IntakeError> {
         self.text_bytes += text_bytes;
         if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
             let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
@@ -339,7 +339,7 @@ impl ListEventBuilder {
 
     /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
     pub(super) fn finish_and_serialise(mut self, title: &str) -> (Vec<u8>, ListReport) {
-        self.apply_hidden_labels();
+        self.apply_labels_of_hidden_rows();
         self.mark_and_report_ambiguous_values();
         self.drop_sightings_or_count_undated();
         let labels = self.resolve_list_labels();
@@ -389,7 +389,7 @@ impl ListEventBuilder {
     }
 
     /// Applies the restrictions of hidden rows to the visible rows with the same values.
-    fn apply_hidden_labels(&mut self) {
+    fn apply_labels_of_hidden_rows(&mut self) {
         for (key, labels) in &self.hidden {
             if let Some(position) = self.positions.get(key)
                 && let Some(attribute) = self.attributes.get_mut(*position)
@@ -416,7 +416,7 @@ impl ListEventBuilder {
             let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
             let defanging = DefangStatistics::from_values(attributes.iter().map(|attribute| &attribute.entry));
             for attribute in attributes {
-                if attribute.to_ids.is_none() && defanging.is_unexpectedly_plain(&attribute.entry, kind) {
+                if attribute.to_ids.is_none() && defanging.is_unexpectedly_undefanged(&attribute.entry, kind) {
                     attribute.entry.ambiguity = Some(TypeAmbiguity::NotDefanged);
                 }
             }

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::cell::sanitise_and_shorten_name;
 use super::decode::{DecodedFile, ListFileKind};
 use super::hint::{mentions_victim_machines, split_words};
-use super::labels::{ListLabels, find_signs_in_prose};
+use super::labels::{ListLabels, find_restrictions_in_prose};
 use super::neighbours::TextKind;
 use super::reader::ListReader;
 use super::workbook::Sheet;
@@ -232,7 +232,7 @@ fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) ->
 
     let is_prose = !matches!(place, TextLocation::Property(_)) || kind == ListFileKind::Records;
     if is_prose {
-        labels.merge(ListLabels::from(find_signs_in_prose(text)).keep_restrictions());
+        labels.merge(ListLabels::from(find_restrictions_in_prose(text)).keep_restrictions());
     }
     labels
 }

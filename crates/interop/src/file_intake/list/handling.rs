@@ -44,7 +44,7 @@ pub(super) fn names_threat_kind(cell: &str) -> bool {
 }
 
 /// The restrictions in a cell of a column such as `Sharing`. Unrecognised text is suspected to mean TLP:RED.
-pub(super) fn find_signs_in_cell(header: &str, cell: &str) -> RestrictionSigns {
+pub(super) fn find_restrictions_in_handling_cell(header: &str, cell: &str) -> RestrictionSigns {
     let kind = signs::field_kind(header);
     let found = signs::in_field(if kind.is_some() { header } else { "handling" }, cell).and(signs::in_cell(cell));
     let is_understood = match kind {
@@ -69,7 +69,7 @@ fn is_unrestricted(header: &[String], cell: &str) -> bool {
 }
 
 /// The restriction hints in a line such as `Sharing: members only`; `None` if it is about something else.
-pub(super) fn find_signs_in_line(key: &str, value: &str) -> Option<RestrictionSigns> {
+pub(super) fn find_restrictions_in_handling_line(key: &str, value: &str) -> Option<RestrictionSigns> {
     let words = split_words(key);
     // Reports say under `Distribution:` how malware spreads, and quote `visibility:` from style sheets.
     let is_field = words.len() == 1
@@ -78,5 +78,8 @@ pub(super) fn find_signs_in_line(key: &str, value: &str) -> Option<RestrictionSi
     if !is_field && !is_handling_header(&words) {
         return None;
     }
-    Some(RestrictionSigns { suspected: find_signs_in_cell(key, value).suspected, ..RestrictionSigns::default() })
+    Some(RestrictionSigns {
+        suspected: find_restrictions_in_handling_cell(key, value).suspected,
+        ..RestrictionSigns::default()
+    })
 }

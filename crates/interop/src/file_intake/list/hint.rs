@@ -138,7 +138,7 @@ fn split_and_join_compounds(spaced: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     for word in spaced.split_whitespace() {
         match words.last_mut() {
-            Some(last) if is_compound(last, word) => match last.as_str() {
+            Some(last) if form_known_compound_term(last, word) => match last.as_str() {
                 "import" => "imphash".clone_into(last),
                 "c" => last.push('2'),
                 _ => last.push_str(word),
@@ -149,7 +149,7 @@ fn split_and_join_compounds(spaced: &str) -> Vec<String> {
     words
 }
 
-fn is_compound(first: &str, second: &str) -> bool {
+fn form_known_compound_term(first: &str, second: &str) -> bool {
     COMPOUNDS.iter().any(|term| term.strip_prefix(first).and_then(|rest| rest.strip_prefix(' ')) == Some(second))
 }
 
@@ -175,7 +175,7 @@ pub(super) fn indicates_type_or_owner(word: &str) -> bool {
     [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| has_word(list, word))
 }
 
-pub(super) fn is_neutral(word: &str) -> bool {
+pub(super) fn is_neutral_header_word(word: &str) -> bool {
     has_word(NEUTRAL, word)
 }
 

@@ -110,9 +110,9 @@ impl ListLabels {
 }
 
 /// Reports a restriction, or a victim or label header, that appears only when the text is decoded in another code page.
-pub(crate) fn find_sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
+pub(crate) fn describe_restriction_hidden_by_encoding(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
     let level = |text: &str| {
-        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(find_signs_in_prose(text));
+        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(find_restrictions_in_prose(text));
         signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear)
     };
     let reading = legacy.decode_with_alternatives(chosen).find_map(|(text, others)| {
@@ -124,7 +124,7 @@ pub(crate) fn find_sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: Code
 }
 
 /// The restrictions in the prose around a list, where "confidential" counts even in the middle of a sentence.
-pub(super) fn find_signs_in_prose(text: &str) -> RestrictionSigns {
+pub(super) fn find_restrictions_in_prose(text: &str) -> RestrictionSigns {
     signs::find_signs_in_list_lines(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
 }
 
@@ -134,7 +134,7 @@ pub(super) fn keep_only_restrictions(signs: RestrictionSigns) -> RestrictionSign
 }
 
 /// The restrictions in a remark or cell. A bare colour counts as a TLP level, as in `C2, red` or `C2 RED`.
-pub(super) fn find_signs_in_remark(text: &str) -> RestrictionSigns {
+pub(super) fn find_restrictions_in_remark(text: &str) -> RestrictionSigns {
     let last = text.rsplit(' ').next().filter(|word| !word.contains(char::is_lowercase));
     let parts = text.split([',', ';', '|', '\t', '\n']).flat_map(|part| part.split(" - ")).chain(last);
     // Whether a colour after `TLP` is a label depends on the whole text.

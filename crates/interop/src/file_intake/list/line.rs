@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::cell::{self, LeadingValues};
 use super::entry::{ListValue, TypeAmbiguity, is_sink_address};
 use super::hint::{self, TypeHint, split_words};
-use super::labels::find_signs_in_remark;
+use super::labels::find_restrictions_in_remark;
 use super::parsed_row::ParsedRow;
 use super::prose::{self, split_key_value};
 use super::{category, date};
@@ -57,7 +57,7 @@ pub(super) fn parse_row(line: &str, hint: TypeHint) -> Option<ParsedRow> {
         .or_else(|| parse_prefixed_values(text, hint, &mut row));
 
     let values = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
-    complete_row(row, values, trailing_remark, hint)
+    add_values_and_remarks(row, values, trailing_remark, hint)
 }
 
 /// Whether the text after the values becomes their shared comment.
@@ -68,7 +68,7 @@ fn can_share_remarks(values: &LeadingValues<'_>) -> bool {
 }
 
 /// Adds a line's leading values, further values and remarks to its row. Returns `None` if it has no value.
-fn complete_row(
+fn add_values_and_remarks(
     mut row: ParsedRow,
     values: LeadingValues<'_>,
     trailing_remark: &str,
@@ -76,7 +76,7 @@ fn complete_row(
 ) -> Option<ParsedRow> {
     let shares_remarks = can_share_remarks(&values);
     row.entries = values.entries;
-    let inline_remark = extract_further_values(values.rest, hint, &mut row.entries);
+    let inline_remark = split_extra_values_from_remark(values.rest, hint, &mut row.entries);
     if row.entries.is_empty() {
         return None;
     }
@@ -93,7 +93,7 @@ fn complete_row(
 }
 
 /// Adds the values between the dashes of `Mar 19 - hxxp://evil[.]example/a - 76de9d…`, and returns the other text.
-fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue>) -> String {
+fn split_extra_values_from_remark(text: &str, hint: TypeHint, values: &mut Vec<ListValue>) -> String {
     let mut remarks = Vec::new();
     for part in text.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
         match cell::parse_leading_values(part, hint) {
@@ -115,7 +115,7 @@ fn apply_remark_to_row(row: &mut ParsedRow, remark: &str) {
 }
 
 fn add_shared_remark(row: &mut ParsedRow, remark: &str) {
-    row.comment_signs = row.comment_signs.and(find_signs_in_remark(remark));
+    row.comment_signs = row.comment_signs.and(find_restrictions_in_remark(remark));
     if !row.comment.is_empty() {
         row.comment.push_str("; ");
     }
@@ -123,7 +123,7 @@ fn add_shared_remark(row: &mut ParsedRow, remark: &str) {
 }
 
 fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
-    row.signs = row.signs.and(find_signs_in_remark(remark));
+    row.signs = row.signs.and(find_restrictions_in_remark(remark));
     if prose::remark_needs_review(remark) {
         row.unread.push(remark.to_owned());
     }
@@ -255,7 +255,7 @@ impl Prefix<'_> {
     }
 
     /// After a prefix that names no type of indicator, the value itself must show that it is one.
-    fn can_introduce(self, value: &ListValue, named_type: Option<TypeHint>) -> bool {
+    fn accepts_following_value(self, value: &ListValue, named_type: Option<TypeHint>) -> bool {
         match named_type {
             Some(TypeHint::Reference) => value.type_name == "link" || value.is_hash_or_defanged(),
             Some(TypeHint::Name) | None => self.has_colon && value.is_hash_or_defanged(),
@@ -264,7 +264,7 @@ impl Prefix<'_> {
     }
 
     /// Records the restrictions and the verdict that the prefix states.
-    fn annotate_row(self, words: &[String], row: &mut ParsedRow) {
+    fn record_restrictions_and_verdict(self, words: &[String], row: &mut ParsedRow) {
         row.signs = signs::find_signs_in_list_cell(self.text);
         if prose::remark_needs_review(self.text) {
             row.unread.push(self.text.to_owned());
@@ -290,32 +290,32 @@ fn parse_after_prefix<'t>(
     }
 
     let named_type = prefix.find_named_type(&words);
-    let hint = choose_hint(named_type.or_else(|| TypeHint::from_keywords(&words)), heading_hint);
+    let hint = choose_prefix_or_heading_type(named_type.or_else(|| TypeHint::from_keywords(&words)), heading_hint);
     let mut values = prefix.parse_following_values(rest, named_type, hint);
 
     // After an arbitrary prefix, the first value must itself look like an indicator: a hash, or `evil[.]com`.
     let first = values.entries.first()?;
-    if !is_victim && !prefix.can_introduce(first, named_type) {
+    if !is_victim && !prefix.accepts_following_value(first, named_type) {
         return None;
     }
 
     // The prefix is accepted, so what it says applies to the values and their row.
-    mark_as_announced(&mut values.entries);
+    mark_as_explicitly_introduced(&mut values.entries);
     if is_victim {
         values.entries = values.entries.into_iter().map(ListValue::into_victim).collect();
     }
-    prefix.annotate_row(&words, row);
+    prefix.record_restrictions_and_verdict(&words, row);
     Some(values)
 }
 
 /// Records that the text introduces these values explicitly.
-fn mark_as_announced(values: &mut [ListValue]) {
+fn mark_as_explicitly_introduced(values: &mut [ListValue]) {
     for value in values {
         value.is_announced = true;
     }
 }
 
-fn choose_hint(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {
+fn choose_prefix_or_heading_type(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {
     match prefix {
         None | Some(TypeHint::Any) => heading,
         // A heading such as `JA3` is more specific than the prefix `MD5:`.

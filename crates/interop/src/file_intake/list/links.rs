@@ -25,7 +25,7 @@ pub(super) fn is_abuse_contact(mailbox: &str) -> bool {
 }
 
 /// The host and the text after the scheme, for a URL that is not defanged.
-fn split_plain_url(entry: &ListValue) -> Option<(&str, &str)> {
+fn split_undefanged_url(entry: &ListValue) -> Option<(&str, &str)> {
     let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
     let host = rest.split('/').next().filter(|host| host.ends_with(|c: char| c.is_ascii_alphabetic()))?;
     (entry.type_name == "url" && !entry.is_defanged).then_some((host, rest))
@@ -45,7 +45,7 @@ pub(super) struct LinkStatistics {
 impl LinkStatistics {
     pub(super) fn from_values<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> Self {
         let count = |is: fn(&ListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
-        let urls = count(|entry| !entry.is_announced && split_plain_url(entry).is_some());
+        let urls = count(|entry| !entry.is_announced && split_undefanged_url(entry).is_some());
         let mailboxes = count(|entry| entry.type_name == "email-src");
         let first_indicator =
             entries.clone().position(|entry| entry.is_for_detection() && (entry.is_host() || !could_be_contact(entry)));
@@ -70,7 +70,7 @@ impl LinkStatistics {
             return is_contact.then_some(TypeAmbiguity::ContactOrIndicator);
         }
 
-        let (host, url) = split_plain_url(entry)?;
+        let (host, url) = split_undefanged_url(entry)?;
         let is_link = is_research_site(host) || (is_unmarked && self.is_likely_report_link(position, host, url));
         is_link.then_some(TypeAmbiguity::LinkOrIndicator)
     }

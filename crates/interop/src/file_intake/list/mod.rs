@@ -39,7 +39,7 @@ use cresset_protocol::object::marking::Tlp;
 pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
 pub(crate) use decode::{ListFileKind, is_archive_document_or_mail, is_n6_stix1_or_openioc};
-pub(crate) use labels::find_sign_in_other_code_page;
+pub(crate) use labels::describe_restriction_hidden_by_encoding;
 pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
 
@@ -96,7 +96,7 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     reader.reject_unmatched_column_choices()?;
     refuse_unknown_columns(&reader)?;
 
-    finish_list(reader, decoder, document.kind, options.title, text)
+    build_imported_list(reader, decoder, document.kind, options.title, text)
 }
 
 /// Creates a reader with the user's choices of columns and feed.
@@ -122,7 +122,7 @@ fn refuse_unknown_columns(reader: &ListReader<'_>) -> Result<(), IntakeError> {
 }
 
 /// Writes the event and the report. Fails if the event has text whose encoding is uncertain.
-fn finish_list(
+fn build_imported_list(
     reader: ListReader<'_>,
     decoder: Decoder,
     kind: ListFileKind,

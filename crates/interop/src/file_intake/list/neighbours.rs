@@ -41,7 +41,7 @@ impl DefangStatistics {
     }
 
     /// Whether the author would have defanged this value if it were an indicator.
-    pub(super) fn is_unexpectedly_plain(&self, entry: &ListValue, kind: TextKind) -> bool {
+    pub(super) fn is_unexpectedly_undefanged(&self, entry: &ListValue, kind: TextKind) -> bool {
         let alike = if entry.is_address() { self.addresses } else { self.names };
         let is_exception = alike.plain <= alike.defanged;
         let defanged = self.names.defanged + self.addresses.defanged;

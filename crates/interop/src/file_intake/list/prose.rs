@@ -54,7 +54,7 @@ pub(super) fn is_greeting(line: &str) -> bool {
 }
 
 /// Whether a line closes a mail, also with a name or a second language after it.
-pub(super) fn is_closing(line: &str) -> bool {
+pub(super) fn is_mail_sign_off(line: &str) -> bool {
     let (formula, rest) = line.split_once([',', '/', '|']).unwrap_or((line, ""));
     let words = split_words(formula);
     let is_formula = |last: &String| has_word(CLOSING_ENDS, last) || has_word(CLOSINGS, &words.concat());
@@ -93,7 +93,7 @@ pub(super) fn needs_no_review(line: &str, name: &str) -> bool {
     if line.len() > HEADING_BYTES_MAX {
         return false;
     }
-    if is_greeting(line) || is_bare_closing(line) {
+    if is_greeting(line) || is_only_mail_sign_off(line) {
         return true;
     }
 
@@ -103,8 +103,8 @@ pub(super) fn needs_no_review(line: &str, name: &str) -> bool {
 }
 
 /// Whether a line is the closing formula of a mail and nothing more.
-fn is_bare_closing(line: &str) -> bool {
-    is_closing(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !has_restriction_word(line)
+fn is_only_mail_sign_off(line: &str) -> bool {
+    is_mail_sign_off(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !has_restriction_word(line)
 }
 
 /// Whether the key of a text, if it has one, and each phrase after it are harmless headings. `name` is the file's name.
@@ -130,7 +130,7 @@ fn is_harmless_heading(phrase: &str, has_topic: bool) -> bool {
         return false;
     }
 
-    let unknown: Vec<&str> = text.split([' ', '_']).filter(|token| !is_known_token(token)).collect();
+    let unknown: Vec<&str> = text.split([' ', '_']).filter(|token| !has_only_known_heading_words(token)).collect();
     if unknown.is_empty() {
         return true;
     }
@@ -143,25 +143,25 @@ fn is_harmless_heading(phrase: &str, has_topic: bool) -> bool {
         return false;
     }
 
-    (has_topic || all_words.iter().any(|word| is_topic_word(word))) && is_short_name(&unknown)
+    (has_topic || all_words.iter().any(|word| is_topic_word(word))) && could_name_campaign_or_malware(&unknown)
 }
 
 fn is_topic_word(word: &str) -> bool {
     has_word(TOPICS, word) || hint::indicates_type_or_owner(word) || signs::names_victim(word)
 }
 
-fn is_known_token(token: &str) -> bool {
+fn has_only_known_heading_words(token: &str) -> bool {
     split_words(token).iter().all(|word| {
         word.starts_with(|c: char| c.is_ascii_digit())
             || has_word(GLUE, word)
             || has_word(PROPERTIES, word)
-            || hint::is_neutral(word)
+            || hint::is_neutral_header_word(word)
             || is_topic_word(word)
     })
 }
 
 /// Whether the unknown words of a heading can be the name of a campaign or of malware.
-fn is_short_name(tokens: &[&str]) -> bool {
+fn could_name_campaign_or_malware(tokens: &[&str]) -> bool {
     let is_name_part = |token: &&str| {
         token.is_ascii() && !resembles_restriction(token) && (tokens.len() == 1 || token.contains(char::is_uppercase))
     };

@@ -45,7 +45,7 @@ fn parse_spaced_range(from: IpAddr, words: &[&str]) -> Option<(Vec<IpNet>, usize
         [_, "-" | "–" | "—" | "to", to, ..] => {
             Some((split_range_if_plausible(from, parse_non_sink_address(to)?)?, 3))
         }
-        [_, second, ..] => Some((network_from_pair(from, parse_non_sink_address(second)?)?, 2)),
+        [_, second, ..] => Some((network_from_mask_or_bounds(from, parse_non_sink_address(second)?)?, 2)),
         _ => None,
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn parse_range_in_cells(from: &str, to: &str, hint: TypeHint) -> Opti
 pub(super) fn cells_form_one_network(from: &str, to: &str) -> bool {
     parse_non_sink_address(from)
         .zip(parse_non_sink_address(to))
-        .and_then(|(from, to)| network_from_pair(from, to))
+        .and_then(|(from, to)| network_from_mask_or_bounds(from, to))
         .is_some()
 }
 
@@ -75,14 +75,14 @@ fn to_list_values(networks: Vec<IpNet>, hint: TypeHint) -> Vec<ListValue> {
 
 fn parse_non_sink_address(word: &str) -> Option<IpAddr> {
     let word = clean_and_refang(Some(strip_surrounding_marks(word)).filter(|word| word.len() <= ADDRESS_BYTES_MAX)?);
-    word.parse().ok().or_else(|| parse_zero_padded(&word).map(IpAddr::V4)).filter(|address| {
+    word.parse().ok().or_else(|| parse_zero_padded_ipv4(&word).map(IpAddr::V4)).filter(|address| {
         // `255.255.255.255` is a mask too.
         !is_sink_address(*address) || *address == Ipv4Addr::BROADCAST
     })
 }
 
 /// Parses an address such as `203.000.113.007`. Rejects `010`, which some programs read as octal 8.
-fn parse_zero_padded(word: &str) -> Option<Ipv4Addr> {
+fn parse_zero_padded_ipv4(word: &str) -> Option<Ipv4Addr> {
     let octet = |text: &str| text.parse::<u8>().ok().filter(|number| *number < 8 || !text.starts_with('0'));
     let octets: Vec<u8> = word.split('.').map(octet).collect::<Option<_>>()?;
     <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
@@ -118,7 +118,7 @@ fn split_range_if_plausible(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
 }
 
 /// An address and a mask, or the first and last address of one network.
-fn network_from_pair(from: IpAddr, second: IpAddr) -> Option<Vec<IpNet>> {
+fn network_from_mask_or_bounds(from: IpAddr, second: IpAddr) -> Option<Vec<IpNet>> {
     network_from_mask(from, second)
         .or_else(|| split_range_into_networks(from, second).filter(|networks| networks.len() == 1 && from != second))
 }

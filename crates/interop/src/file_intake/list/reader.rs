@@ -15,7 +15,7 @@ use super::line::{self, is_comment, strip_bullet};
 use super::neighbours::TextKind;
 use super::parsed_row::ParsedRow;
 use super::prose::{self, split_key_value};
-use super::record::{Separator, is_decoration};
+use super::record::{Separator, is_divider_or_code_fence};
 use super::report::NoteKind;
 use super::row_reader::parse_victims;
 use super::section::{self, SectionContext};
@@ -128,8 +128,8 @@ impl<'c> ListReader<'c> {
             self.previous = PreviousLine::Blank;
             return Ok(1);
         }
-        if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
-            self.read_decoration(cursor);
+        if is_divider_or_code_fence(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
+            self.handle_divider_line(cursor);
             return Ok(1);
         }
         if is_hidden {
@@ -165,7 +165,7 @@ impl<'c> ListReader<'c> {
     }
 
     /// Reads a line of dashes or the like, which can begin a signature or end an AsciiDoc table.
-    fn read_decoration(&mut self, cursor: LineCursor<'_>) {
+    fn handle_divider_line(&mut self, cursor: LineCursor<'_>) {
         // `-- ` starts a mail signature. A bare `--` counts only in mail, since it also opens an AsciiDoc block.
         if cursor.lines.first() == Some(&"-- ") || cursor.line == "--" && self.event.kind == TextKind::Mail {
             self.begin_signature();
@@ -281,7 +281,7 @@ impl<'c> ListReader<'c> {
 
         if (line.states_handling && line.signs.tlp.is_none()) || is_hosts_entry || line::is_ad_block_rule(line.text) {
             LineOutcome::Text
-        } else if is_unexplained && line.may_have_unread_value() {
+        } else if is_unexplained && line.may_contain_unparsed_indicator() {
             LineOutcome::NotUnderstood
         } else {
             self.classify_text(line.text, line.signs)
@@ -290,7 +290,7 @@ impl<'c> ListReader<'c> {
 
     /// Notices that the values stand in a mail or among prose.
     fn update_text_kind_and_signature(&mut self, cursor: LineCursor<'_>, line: &TextLine<'_>, outcome: LineOutcome) {
-        if prose::is_closing(line.text) {
+        if prose::is_mail_sign_off(line.text) {
             self.begin_signature();
         } else if prose::is_greeting(line.text) {
             self.section.is_signature = false;

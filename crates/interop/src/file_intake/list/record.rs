@@ -34,7 +34,7 @@ pub(super) struct Record {
 }
 
 /// A line of dashes, a code fence and the like.
-pub(super) fn is_decoration(line: &str) -> bool {
+pub(super) fn is_divider_or_code_fence(line: &str) -> bool {
     let line = line.trim();
     line.chars().all(|c| c.is_whitespace() || "-=_+|:*~#─┼├┤┌┐└┘┬┴".contains(c))
         || line.strip_prefix("```").is_some_and(|language| language.chars().all(char::is_alphanumeric))
@@ -87,7 +87,7 @@ impl Separator {
                 }
                 _ => Err(stray("makes the rows below it part of a cell")),
             },
-            Self::Bars => Ok(parse_bar_record(lines, width)),
+            Self::Bars => Ok(parse_pipe_delimited_row(lines, width)),
             Self::Spaces => Ok(Record { cells: self.split(lines.first().unwrap_or(&"")), lines: 1 }),
         }
     }
@@ -178,7 +178,7 @@ fn contains_other_rows(lines: &[&str], separator: char, width: usize) -> bool {
 }
 
 /// AsciiDoc lets a row, and a cell, go on in the next lines.
-fn parse_bar_record(lines: &[&str], width: usize) -> Record {
+fn parse_pipe_delimited_row(lines: &[&str], width: usize) -> Record {
     let first = lines.first().unwrap_or(&"").trim();
     let single = Record { cells: Separator::Bars.split(first), lines: 1 };
     if single.cells.len() >= width || first.ends_with(['|', '│']) {

@@ -100,12 +100,12 @@ impl ListReport {
 
     /// Records a line that a person has to read.
     pub(super) fn record_line_for_review(&mut self, line: LineLocation, text: &str) {
-        self.add_unread_text_if_new(self.format_location(line), text);
+        self.record_unrecognised_text_once(self.format_location(line), text);
     }
 
     /// Records a part of a line that a person has to read, and warns about it.
     pub(super) fn record_cell_and_warn(&mut self, line: LineLocation, text: &str) {
-        if self.add_unread_text_if_new(self.format_location(line), text) {
+        if self.record_unrecognised_text_once(self.format_location(line), text) {
             self.add_line_note(NoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
         }
     }
@@ -113,14 +113,14 @@ impl ListReport {
     /// Records the unrecognised lines of text such as a page footer.
     pub(super) fn record_unread_metadata(&mut self, place: &str, text: &str) {
         for line in text.split(['\n', '\t']).filter(|line| !prose::needs_no_review(line, "")) {
-            if self.add_unread_text_if_new(place.to_owned(), line) {
+            if self.record_unrecognised_text_once(place.to_owned(), line) {
                 self.add_quoting_note(NoteKind::UnreadCell, place, "is not understood and not shared", line);
             }
         }
     }
 
     /// Returns whether the text is new.
-    fn add_unread_text_if_new(&mut self, place: String, text: &str) -> bool {
+    fn record_unrecognised_text_once(&mut self, place: String, text: &str) -> bool {
         if self.known_unread.contains(text) {
             return false;
         }
@@ -152,7 +152,7 @@ impl ListReport {
         let mut notes = std::mem::take(&mut self.notes);
         notes.extend(self.describe_unknown_columns());
         notes.extend(self.quoted.concat());
-        notes.extend(self.describe_unquoted_lines());
+        notes.extend(self.describe_remaining_unrecognised_lines());
 
         let lines = self.group_into_runs(&self.lines, |_, _| true);
         let Self { columns, unread, unread_omitted, undated, .. } = self;
@@ -171,7 +171,7 @@ impl ListReport {
     }
 
     /// Lists by number the lines that were not understood, beyond the first few that are quoted.
-    fn describe_unquoted_lines(&self) -> Option<String> {
+    fn describe_remaining_unrecognised_lines(&self) -> Option<String> {
         let skipped = self.lines.iter().filter(|(_, outcome, _)| *outcome == LineOutcome::NotUnderstood);
         let further = self.group_into_runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
         let further = further.iter().map(LineRun::format_range).collect::<Vec<_>>().join(", ");

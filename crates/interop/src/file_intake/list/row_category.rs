@@ -54,10 +54,9 @@ fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> boo
 }
 
 fn has_address(columns: &[Column], cells: &[String]) -> bool {
-    columns
-        .iter()
-        .zip(cells)
-        .any(|(column, cell)| column.meaning.has_values() && super::cell::starts_with_address_or_network(cell))
+    columns.iter().zip(cells).any(|(column, cell)| {
+        column.meaning.is_indicator_value_column() && super::cell::starts_with_address_or_network(cell)
+    })
 }
 
 pub(super) fn apply_host_role(role: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {

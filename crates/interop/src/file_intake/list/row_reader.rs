@@ -6,7 +6,7 @@ use super::cell::{self, is_blank_or_placeholder};
 use super::column::{Column, ColumnMeaning};
 use super::entry::ListValue;
 use super::hint::{self, TypeHint, has_word, split_words};
-use super::labels::find_signs_in_remark;
+use super::labels::find_restrictions_in_remark;
 use super::line::{self, ROLE_WORDS_MAX};
 use super::parsed_row::ParsedRow;
 use super::record::COLUMNS_MAX;
@@ -82,7 +82,7 @@ impl<'r> RowReader<'r> {
             is_abuse_report,
             host_role,
             stated_type: find_stated_type(columns, cells),
-            is_shifted: is_row_shifted(columns, cells),
+            is_shifted: has_more_cells_than_columns(columns, cells),
             row: ParsedRow::default(),
             unread: None,
             victims: Vec::new(),
@@ -101,7 +101,7 @@ impl<'r> RowReader<'r> {
         }
 
         self.apply_remarks();
-        self.apply_row_roles();
+        self.mark_victim_or_informational_values();
         self.row.entries.extend(self.victims);
         TableRow { row: self.row, unread: self.unread }
     }
@@ -116,7 +116,7 @@ impl<'r> RowReader<'r> {
     }
 
     /// Marks the values as victims, or as not for detection, if the row as a whole calls for that.
-    fn apply_row_roles(&mut self) {
+    fn mark_victim_or_informational_values(&mut self) {
         // In a shifted row, any value could have come from the victim column.
         let has_victim_column = self.columns.iter().any(|column| column.meaning == ColumnMeaning::Victim);
         if self.stated_type.is_third_party || (self.is_shifted && has_victim_column) {
@@ -127,7 +127,7 @@ impl<'r> RowReader<'r> {
         }
     }
 
-    fn add_signs(&mut self, signs: RestrictionSigns) {
+    fn merge_row_restrictions(&mut self, signs: RestrictionSigns) {
         self.row.signs = self.row.signs.and(signs);
     }
 
@@ -135,7 +135,7 @@ impl<'r> RowReader<'r> {
     fn apply_cell_restrictions(&mut self, index: usize, cell: &str) {
         let column = self.columns.get(index);
         let meaning = column_meaning(self.columns, index);
-        let mut signs = find_cell_signs(column, cell);
+        let mut signs = find_cell_restrictions(column, cell);
 
         if column.is_some_and(|column| column.is_quotation) {
             // "Confidential" in a lure is the attacker's word. A classification mark still needs review.
@@ -153,7 +153,7 @@ impl<'r> RowReader<'r> {
         if is_label_with_remark(column, cell, signs) {
             self.row.unread.push(cell.to_owned());
         }
-        self.add_signs(signs);
+        self.merge_row_restrictions(signs);
     }
 
     /// Narrows the row's distribution to the cell's, and returns those of the cell's `signs` that still apply.
@@ -178,7 +178,7 @@ impl<'r> RowReader<'r> {
             ColumnMeaning::Detection => self.row.to_ids = parse_flag(cell).or(self.row.to_ids),
             ColumnMeaning::Benign => self.row.is_benign |= parse_flag(cell) == Some(true),
             Date | FirstSeen | LastSeen | ValidUntil => self.read_date(column.meaning, cell),
-            Label if column.decided_by == "option" => self.add_signs(signs::in_field("TLP", cell)),
+            Label if column.decided_by == "option" => self.merge_row_restrictions(signs::in_field("TLP", cell)),
             Category | Type | Ignore | Label => self.add_short_remark(cell),
             ColumnMeaning::RangeEnd | ColumnMeaning::Distribution => {}
         }
@@ -203,9 +203,9 @@ impl<'r> RowReader<'r> {
     fn read_value_remark(&mut self, cell: &str, entries: &[ListValue], remark: String) {
         // A file can be called `Confidential report.docx`, so only clear labels count inside a value.
         if !entries.is_empty() && remark.is_empty() && cell.contains(' ') {
-            self.add_signs(RestrictionSigns { suspected: None, ..signs::in_cell(cell) });
+            self.merge_row_restrictions(RestrictionSigns { suspected: None, ..signs::in_cell(cell) });
         } else {
-            self.add_signs(find_signs_in_remark(&remark));
+            self.merge_row_restrictions(find_restrictions_in_remark(&remark));
         }
         if !entries.is_empty() && prose::remark_needs_review(&remark) {
             self.row.unread.push(remark.clone());
@@ -229,10 +229,10 @@ impl<'r> RowReader<'r> {
     fn read_comment(&mut self, cell: &str) {
         // In a shifted row this may be the text of another column, so it is not shared.
         if self.is_shifted {
-            return self.add_signs(find_signs_in_remark(cell));
+            return self.merge_row_restrictions(find_restrictions_in_remark(cell));
         }
 
-        self.row.comment_signs = self.row.comment_signs.and(find_signs_in_remark(cell));
+        self.row.comment_signs = self.row.comment_signs.and(find_restrictions_in_remark(cell));
         if !self.row.comment.is_empty() {
             self.row.comment.push_str("; ");
         }
@@ -294,13 +294,13 @@ fn find_stated_type(columns: &[Column], cells: &[String]) -> StatedRowType {
 }
 
 /// Whether a row is too wide. With an unquoted separator in a cell, every later cell is in the wrong column.
-fn is_row_shifted(columns: &[Column], cells: &[String]) -> bool {
+fn has_more_cells_than_columns(columns: &[Column], cells: &[String]) -> bool {
     let has_header = columns.iter().any(|column| !column.header.is_empty());
     let width = if has_header { columns.len() } else { COLUMNS_MAX.max(columns.len()) };
     cells.iter().skip(width).any(|cell| !cell.is_empty())
 }
 
-fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
+fn find_cell_restrictions(column: Option<&Column>, cell: &str) -> RestrictionSigns {
     match column {
         // `C2` is also a level of confidentiality.
         Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => RestrictionSigns::default(),
@@ -308,11 +308,11 @@ fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
             if column.is_label_field
                 && !(is_sharing_group_id_header(&column.header) && is_blank_or_placeholder(cell)) =>
         {
-            handling::find_signs_in_cell(&column.header, cell)
+            handling::find_restrictions_in_handling_cell(&column.header, cell)
         }
         // These are searched when their content is read.
         Some(Column { meaning: ColumnMeaning::Values(_) | ColumnMeaning::Comment, .. }) => RestrictionSigns::default(),
-        _ => find_signs_in_remark(cell),
+        _ => find_restrictions_in_remark(cell),
     }
 }
 
@@ -361,7 +361,7 @@ fn parse_values(
     }
 
     let text = line::normalise_spacing(cell);
-    let values = parse_with_topic(&text, hint, stated.topic.unwrap_or(heading_hint));
+    let values = parse_values_with_narrowed_type(&text, hint, stated.topic.unwrap_or(heading_hint));
 
     // A column of certificates can also name their subjects.
     let entries = values.entries.into_iter().filter(|entry| hint != TypeHint::Certificate || entry.is_digest());
@@ -379,7 +379,7 @@ fn refine_column_hint(column_hint: TypeHint, stated: StatedRowType) -> TypeHint 
 }
 
 /// Parses values of the type `hint`. If that is vague, the topic of the row or heading narrows it.
-fn parse_with_topic(text: &str, hint: TypeHint, topic: TypeHint) -> cell::LeadingValues<'_> {
+fn parse_values_with_narrowed_type(text: &str, hint: TypeHint, topic: TypeHint) -> cell::LeadingValues<'_> {
     match (hint, topic) {
         // A URL in the indicator column is an indicator, whatever the heading says.
         (TypeHint::Any, TypeHint::Reference) => cell::parse_leading_values(text, TypeHint::Any),

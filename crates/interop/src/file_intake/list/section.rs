@@ -69,7 +69,7 @@ impl SectionContext {
         // Record the type of value that the heading names, and whether it calls them harmless or the attacker's.
         let topic = TypeHint::from_keywords(&words);
         self.update_type_hint(topic);
-        self.update_verdict(&words);
+        self.record_benign_or_attacker_heading(&words);
 
         // A mail's signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
         if is_list_heading(line, &words, topic) {
@@ -91,7 +91,7 @@ impl SectionContext {
     }
 
     /// Records whether a heading calls its values harmless, or the attacker's.
-    fn update_verdict(&mut self, words: &[String]) {
+    fn record_benign_or_attacker_heading(&mut self, words: &[String]) {
         // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
         let named_type = TypeHint::from_header_words(words);
         let is_subheading = !self.has_content || (named_type == Some(TypeHint::Digest) && words.len() == 1);

@@ -4,7 +4,7 @@ use super::column::{Column, ColumnChoice, ColumnMeaning, infer_columns, is_abuse
 use super::hint::{self, TypeHint, split_words};
 use super::labels::keep_only_restrictions;
 use super::line::{self, ROLE_WORDS_MAX, is_comment};
-use super::record::{SEPARATORS, Separator, is_decoration};
+use super::record::{SEPARATORS, Separator, is_divider_or_code_fence};
 use super::row_reader::{RowReader, TableRow, filled_cells};
 use super::section::SectionContext;
 use super::{cell, handling, prose};
@@ -42,7 +42,7 @@ pub(super) struct Table {
 }
 
 fn sample_rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec<String>> + 'l {
-    let is_row = |line: &&&str| line.len() <= SAMPLED_BYTES_MAX && !is_comment(line) && !is_decoration(line);
+    let is_row = |line: &&&str| line.len() <= SAMPLED_BYTES_MAX && !is_comment(line) && !is_divider_or_code_fence(line);
     let lines = lines.iter().take(SAMPLED_LINES).filter(is_row);
     let rows = lines.take_while(move |line| separator != Separator::Bars || !line.starts_with(['=', '[']));
     rows.map(move |line| if separator.can_split(line) { separator.split(line) } else { vec![(*line).to_owned()] })
@@ -50,7 +50,7 @@ fn sample_rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Ite
 }
 
 /// The restriction hints in cells that may be one sentence, split at its commas.
-fn find_signs_in_split_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
+fn find_restrictions_across_cells<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
     cells.fold(RestrictionSigns::default(), |all, cell| {
         let suspected = signs::find_signs_in_list_cell(cell).suspected;
         all.and(signs::in_text(cell)).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
@@ -108,7 +108,8 @@ impl Header {
         }
 
         let names_victims = candidate.meanings.contains(&ColumnMeaning::Victim);
-        let names_values = names_victims || candidate.meanings.iter().any(|meaning| meaning.has_values());
+        let names_values =
+            names_victims || candidate.meanings.iter().any(|meaning| meaning.is_indicator_value_column());
         let is_header = if names_values { candidate.is_header_by_names() } else { candidate.is_header_by_layout() };
         is_header.then_some(Self { separator, known: candidate.meanings.len(), names_victims, cells: candidate.cells })
     }
@@ -126,7 +127,7 @@ impl Header {
         let is_field = |cell: &&String| {
             matches!(ColumnMeaning::from_header(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
         };
-        find_signs_in_split_sentence(self.cells.iter().filter(|cell| !is_field(cell)))
+        find_restrictions_across_cells(self.cells.iter().filter(|cell| !is_field(cell)))
     }
 }
 
@@ -199,7 +200,7 @@ fn split_if_data_row(line: &str, separator: Separator) -> Option<Vec<String>> {
 }
 
 /// Samples the rows with several cells, if they are the majority. With bars, even a single column is a table.
-fn sample_if_mostly_separated(lines: &[&str], separator: Separator) -> Option<Vec<Vec<String>>> {
+fn sample_rows_if_tabular(lines: &[&str], separator: Separator) -> Option<Vec<Vec<String>>> {
     let (divided, undivided): (Vec<_>, Vec<_>) =
         sample_rows(lines, separator).take(SAMPLED_ROWS).partition(|row| row.len() > 1);
     if separator != Separator::Bars && divided.len() <= undivided.len() {
@@ -230,12 +231,12 @@ impl Table {
 
         for separator in SEPARATORS {
             let Some(cells) = split_if_data_row(first, separator) else { continue };
-            let Some(sample) = sample_if_mostly_separated(lines, separator) else { continue };
+            let Some(sample) = sample_rows_if_tabular(lines, separator) else { continue };
 
             // The first separator that fits decides.
             let width = sample.iter().map(Vec::len).fold(cells.len(), usize::max);
             let columns = infer_columns(&vec![String::new(); width], &sample, choices)?;
-            let has_values = columns.iter().any(|column| column.meaning.has_values());
+            let has_values = columns.iter().any(|column| column.meaning.is_indicator_value_column());
             return Ok(has_values.then(|| Self::from_columns(separator, columns, 0, &sample)));
         }
         Ok(None)
@@ -273,11 +274,11 @@ impl Table {
                 let is_field = signs::field_kind(key).is_some();
                 let pair = if is_field { signs::in_field(key, value) } else { signs::find_signs_in_list_cell(key) };
                 pair.and(signs::find_signs_in_list_cell(value))
-                    .and(handling::find_signs_in_line(key, value).unwrap_or_default())
+                    .and(handling::find_restrictions_in_handling_line(key, value).unwrap_or_default())
             }
             _ => {
                 let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
-                keep_only_restrictions(find_signs_in_split_sentence(counted.map(|(_, cell)| *cell)))
+                keep_only_restrictions(find_restrictions_across_cells(counted.map(|(_, cell)| *cell)))
             }
         }
     }

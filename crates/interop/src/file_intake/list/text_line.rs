@@ -36,10 +36,10 @@ impl<'t> TextLine<'t> {
     pub(super) fn parse(line: &'t str, context_signs: RestrictionSigns) -> Self {
         let text = line.trim_matches(PADDING);
         let word_count = text.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
-        let signs = add_line_signs(text, word_count, context_signs);
+        let signs = add_restrictions_stated_in_line(text, word_count, context_signs);
 
         let field = split_key_value(strip_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
-        let handling = field.and_then(|(key, value)| handling::find_signs_in_line(key, value));
+        let handling = field.and_then(|(key, value)| handling::find_restrictions_in_handling_line(key, value));
 
         let is_mistyped_value = word_count == 1 && text.contains(|c: char| c.is_ascii_digit()) && text.len() > 8;
         Self {
@@ -56,7 +56,7 @@ impl<'t> TextLine<'t> {
     }
 
     /// Whether the author may have meant the line to list a value.
-    pub(super) fn may_have_unread_value(&self) -> bool {
+    pub(super) fn may_contain_unparsed_indicator(&self) -> bool {
         let words = self.text.split_whitespace().take(100);
         let mut values = words.filter_map(|word| ListValue::from_word(word, TypeHint::Any));
         values.any(|value| (value.is_for_detection() && value.type_name != "url") || value.is_defanged)
@@ -66,7 +66,7 @@ impl<'t> TextLine<'t> {
 }
 
 /// Adds the restrictions that a line states as a stamp or as two cells.
-fn add_line_signs(text: &str, word_count: usize, mut signs: RestrictionSigns) -> RestrictionSigns {
+fn add_restrictions_stated_in_line(text: &str, word_count: usize, mut signs: RestrictionSigns) -> RestrictionSigns {
     // A short line can be a stamp such as `** RED **`, so read it like a cell.
     if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !text.to_ascii_lowercase().contains("tlp") {
         signs = signs::in_cell(text.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));

@@ -70,7 +70,9 @@ impl Format for AttachmentFormat {
 
         // The file name, the hash and the related object become units of their own, so that search finds them.
         let about = manifest.description.about.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok());
-        let units = json::cut(&json::parse(native)?, container, |place, _| Ok(choose_unit(place, about, &marking)))?;
+        let units = json::cut(&json::parse(native)?, container, |place, _| {
+            Ok(unit_for_manifest_field(place, about, &marking))
+        })?;
 
         let is_telemetry = manifest.description.kind.is_telemetry();
         let kind = if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence };
@@ -128,7 +130,7 @@ fn build_container(manifest: &Manifest, marking: &Marking) -> UnitSpec {
 }
 
 /// Returns the unit that a field of the manifest becomes, or `None` if it stays in the container.
-fn choose_unit(place: &[Step<'_>], about: Option<ObjectUuid>, marking: &Marking) -> Option<UnitSpec> {
+fn unit_for_manifest_field(place: &[Step<'_>], about: Option<ObjectUuid>, marking: &Marking) -> Option<UnitSpec> {
     let new_unit = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
     match place {
         [Step::Key("name")] => Some(new_unit(UnitKind::Attribute, FILE_NAME)),

@@ -112,10 +112,10 @@ impl AttachmentDescription {
 /// Whether a text has the form `type/subtype`, without parameters.
 fn is_media_type(text: &str) -> bool {
     let Some((main_type, subtype)) = text.split_once('/') else { return false };
-    is_token(main_type) && is_token(subtype) && text.len() <= NAME_BYTES_MAX
+    is_media_type_token(main_type) && is_media_type_token(subtype) && text.len() <= NAME_BYTES_MAX
 }
 
-fn is_token(text: &str) -> bool {
+fn is_media_type_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
 }
 

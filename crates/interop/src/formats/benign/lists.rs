@@ -118,7 +118,7 @@ fn reason_for_list(list: &WarningList) -> BenignReason {
 fn index_list(index: &mut GuardIndex, list: &WarningList) {
     let title = list.name.to_lowercase();
     let is_shared = SHARED_HOSTING_WORDS.iter().any(|words| title.contains(words));
-    let scope = choose_scope(list, &title, is_shared);
+    let scope = choose_warning_list_domain_scope(list, &title, is_shared);
 
     for network in list.networks() {
         index.add_network(network);
@@ -134,14 +134,14 @@ fn index_list(index: &mut GuardIndex, list: &WarningList) {
         } else if list.kind == ListKind::Hostname {
             index.add_name(entry, scope, is_shared);
         } else if has_names && entry.contains('.') {
-            add_domain_value(index, entry, scope, is_shared);
+            index_warning_list_domain(index, entry, scope, is_shared);
         }
     }
 }
 
 /// Rankings and lists of hosting services get a narrow scope, or they would protect phishing pages hosted there.
 /// Only its title tells such a list apart.
-fn choose_scope(list: &WarningList, title: &str, is_shared: bool) -> GuardScope {
+fn choose_warning_list_domain_scope(list: &WarningList, title: &str, is_shared: bool) -> GuardScope {
     match list.kind {
         ListKind::Hostname if is_shared => GuardScope::Host,
         ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
@@ -152,7 +152,7 @@ fn choose_scope(list: &WarningList, title: &str, is_shared: bool) -> GuardScope 
 }
 
 /// Indexes a domain from a list of whole values, which writes `.example.com` for a domain with its subdomains.
-fn add_domain_value(index: &mut GuardIndex, entry: &str, scope: GuardScope, is_shared: bool) {
+fn index_warning_list_domain(index: &mut GuardIndex, entry: &str, scope: GuardScope, is_shared: bool) {
     let (name, scope) = match entry.strip_prefix('.') {
         Some(name) => (name, GuardScope::Site),
         None => (entry, scope),

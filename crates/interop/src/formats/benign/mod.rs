@@ -82,7 +82,7 @@ impl Guard {
         let as_network =
             |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
         let allowed_networks: Vec<IpNet> = values.allowed.iter().filter_map(as_network).collect();
-        let generation = hash_guard_inputs(&lists, values);
+        let generation = hash_allowlist_inputs(&lists, values);
 
         Self {
             local: Self::index_local_values(values),
@@ -299,7 +299,7 @@ impl Guard {
 }
 
 /// Hashes everything that a guard is built from, so that caches notice any change.
-fn hash_guard_inputs(lists: &IndexedLists, values: &LocalValues) -> u64 {
+fn hash_allowlist_inputs(lists: &IndexedLists, values: &LocalValues) -> u64 {
     let LocalValues { own, constituents, benign, allowed, declared } = values;
     let mut hasher = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
 

@@ -139,7 +139,7 @@ impl EventUnits {
         // A MISP server also gets tags of its own, and the source's texts as event reports.
         builder.add_event_tags();
         if is_for_server {
-            builder.add_server_tags(format.name());
+            builder.add_condition_and_origin_tags(format.name());
             builder.add_text_reports();
         }
         Ok(Some(Self { units: builder.units, losses: builder.losses.into_losses() }))
@@ -226,7 +226,7 @@ impl EventBuilder<'_> {
     }
 
     /// Tags the event with its conditions of use, and with the format that it was converted from.
-    fn add_server_tags(&mut self, format_name: &str) {
+    fn add_condition_and_origin_tags(&mut self, format_name: &str) {
         let origin = format_converted_from_tag(format_name);
         let names = self.event_conditions.iter().chain([&origin]);
         self.units.extend(names.map(|name| build_tag_unit(name, self.event_marking, &[key_step("Event")])));

@@ -112,7 +112,7 @@ fn collect_tlp_definitions(object: &json::Value<'_>, marking: &Marking, definiti
 
 fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
     let markings = MarkingsByDefinition::from_view(&view);
-    let portions = split_into_portions(view)?;
+    let portions = split_event_into_conversion_batches(view)?;
 
     let mut converter = EventConverter::default();
     let mut objects = Vec::new();
@@ -131,7 +131,7 @@ fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjec
 }
 
 /// Splits an event into portions that are converted one at a time, with a placeholder as its default creator.
-fn split_into_portions(view: VerifiedView) -> Result<EventPortions, RebuildError> {
+fn split_event_into_conversion_batches(view: VerifiedView) -> Result<EventPortions, RebuildError> {
     let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
     let published = UnixSeconds(in_seconds(view.share().version.0));
     EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })

@@ -37,10 +37,13 @@ impl Advisory {
     /// Fails if the document lacks a publisher, an ID or release dates.
     pub fn read(document: &Value<'_>) -> Result<Self, ParseError> {
         let reason = "it lacks a publisher's namespace, a tracking ID or a release date";
-        document.get("document").and_then(Self::from_head).ok_or(ParseError::NotThisFormat { format: "CSAF", reason })
+        document
+            .get("document")
+            .and_then(Self::parse_document_metadata)
+            .ok_or(ParseError::NotThisFormat { format: "CSAF", reason })
     }
 
-    fn from_head(head: &Value<'_>) -> Option<Self> {
+    fn parse_document_metadata(head: &Value<'_>) -> Option<Self> {
         let text = |parent: &Value<'_>, key: &str| Some(parent.get(key)?.text()?.into_owned());
         let tracking = head.get("tracking")?;
         let published = text(tracking, "initial_release_date")?;

@@ -54,7 +54,7 @@ pub(super) fn parse_advisory(document: &Value<'_>) -> Result<ParsedObject, Parse
     let container = UnitSpec::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());
     let mut rules =
         UnitRules { tracking_id: &advisory.id, handling: &handling, marking: &marking, warnings: BTreeMap::new() };
-    let units = json::cut(document, container, |path, value| rules.choose_unit(path, value))?;
+    let units = json::cut(document, container, |path, value| rules.unit_for_advisory_path(path, value))?;
     warnings.extend(rules.warnings.into_values().flatten());
 
     let mut object = new_intelligence_object(
@@ -84,7 +84,7 @@ impl UnitRules<'_> {
     /// Decides where to cut a CSAF advisory into units, the parts that can be shared or withheld separately. For
     /// example, each note becomes a unit, so that one marked TLP:RED can be left out while the rest is shared.
     /// Returns the unit that the JSON value at `path` becomes, or `None` if the value stays in its parent's unit.
-    fn choose_unit(&mut self, path: &[Step<'_>], value: &Value<'_>) -> Result<Option<UnitSpec>, ParseError> {
+    fn unit_for_advisory_path(&mut self, path: &[Step<'_>], value: &Value<'_>) -> Result<Option<UnitSpec>, ParseError> {
         let unit = match path {
             // Parts with free text, in which the author may have written a stricter label.
             [Key("document"), Key("tracking"), Key("revision_history"), Index(_), Key("summary")] => {

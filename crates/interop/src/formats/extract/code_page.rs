@@ -150,7 +150,7 @@ impl<'b> LegacyText<'b> {
         // region.
         let generic = guess("com");
         let guesses = [generic].into_iter().chain(WINDOWS.map(|(_, domain)| guess(domain)));
-        let candidates = list_candidates(&sample, guesses, generic);
+        let candidates = list_plausible_code_pages(&sample, guesses, generic);
 
         let code_page = candidates.first().copied().unwrap_or(generic);
         let text = code_page.decode(&sample);
@@ -172,7 +172,7 @@ impl<'b> LegacyText<'b> {
         let names = WINDOWS.into_iter().map(|(name, _)| name).chain(OTHERS.split_whitespace());
         let pages: Vec<CodePage> = names.filter_map(|name| name.parse().ok()).collect();
         self.0.iter().map(move |fragment| {
-            let text = decode_without_scheme_names(chosen, fragment);
+            let text = decode_omitting_tlp_and_pap(chosen, fragment);
             let others = list_other_plausible_decodings(fragment, &pages, &text);
             (text, others)
         })
@@ -181,17 +181,21 @@ impl<'b> LegacyText<'b> {
 
 /// Decodes a fragment in each code page, and keeps the plausible results that differ from `chosen`.
 fn list_other_plausible_decodings(fragment: &[u8], pages: &[CodePage], chosen: &str) -> BTreeSet<String> {
-    let decodings = pages.iter().map(|page| decode_without_scheme_names(*page, fragment));
+    let decodings = pages.iter().map(|page| decode_omitting_tlp_and_pap(*page, fragment));
     decodings.filter(|text| text != chosen && has_no_symbol_beside_letter(text)).collect()
 }
 
 /// Leaves out `TLP` and `PAP`: in a wrong code page, `TLP GRÜN` would look like a label with an unknown colour.
-fn decode_without_scheme_names(page: CodePage, fragment: &[u8]) -> String {
+fn decode_omitting_tlp_and_pap(page: CodePage, fragment: &[u8]) -> String {
     ["TLP", "tlp", "PAP"].iter().fold(page.decode(fragment), |text, scheme| text.replace(scheme, ""))
 }
 
 /// Lists the guesses that yield a European alphabet, or else the Windows code pages that do, or else fallbacks.
-fn list_candidates(sample: &[u8], guesses: impl Iterator<Item = CodePage>, generic: CodePage) -> Vec<CodePage> {
+fn list_plausible_code_pages(
+    sample: &[u8],
+    guesses: impl Iterator<Item = CodePage>,
+    generic: CodePage,
+) -> Vec<CodePage> {
     let is_plausible = |page: &CodePage| page.decode(sample).lines().all(is_plausible_european_text);
     let mut candidates: Vec<CodePage> = guesses.filter(is_plausible).collect();
     if candidates.is_empty() {

@@ -93,7 +93,7 @@ impl TextCollector {
     }
 
     /// Marks the pieces from this position on as the body.
-    pub(super) fn mark_body(&mut self, first: usize) {
+    pub(super) fn mark_fragments_as_body(&mut self, first: usize) {
         if self.depth == 0 {
             self.body = first..self.found.pieces.len();
         }
@@ -121,7 +121,7 @@ impl TextCollector {
     }
 
     /// Records that something was not read. The first reason is kept.
-    pub(super) fn record_unread(&mut self, reason: ExtractionError) {
+    pub(super) fn record_first_extraction_error(&mut self, reason: ExtractionError) {
         self.found.unread.get_or_insert(reason);
     }
 }

@@ -117,7 +117,8 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     } else if is_zip(file) {
         office::collect_document_text(sink, file, xml::CellHandling::Read)
     } else if let Some(text) = decode_text(file) {
-        return text::collect_text_variants(sink, file, &text).unwrap_or_else(|reason| sink.record_unread(reason));
+        return text::collect_text_variants(sink, file, &text)
+            .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
     } else if begins_with(&ARCHIVES) {
         Err(ExtractionError::Archive)
     } else if begins_with(&IMAGES) {
@@ -127,16 +128,16 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     };
 
     if let Err(reason) = outcome {
-        sink.record_unread(reason);
+        sink.record_first_extraction_error(reason);
         sink.push_within_budget(TextLocation::Body, &text::extract_printable_runs(file))
-            .unwrap_or_else(|reason| sink.record_unread(reason));
+            .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
     }
 }
 
 impl TextCollector {
     fn read_embedded_file(&mut self, file: &[u8]) {
         if self.depth == EMBEDDING_DEPTH_MAX {
-            return self.record_unread(ExtractionError::Embedded);
+            return self.record_first_extraction_error(ExtractionError::Embedded);
         }
 
         let before = self.found.unread.take();

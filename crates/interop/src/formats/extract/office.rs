@@ -29,7 +29,7 @@ pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8], cells
     // Pictures without any text are probably a scan, whose labels cannot be read.
     let mut added = sink.found.pieces.iter().skip(first_piece);
     if has_pictures && !added.any(|piece| piece.place == TextLocation::Body) {
-        sink.record_unread(ExtractionError::Image);
+        sink.record_first_extraction_error(ExtractionError::Image);
     }
     Ok(())
 }
@@ -71,7 +71,7 @@ fn collect_text_of_parts(
 
                 // If this is the main part of a Word file, the text just added is the document's body.
                 if body == Some(*index) {
-                    sink.mark_body(first);
+                    sink.mark_fragments_as_body(first);
                 }
             }
             extension if PICTURES.contains(&extension) => has_pictures = true,

@@ -46,7 +46,7 @@ fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
 /// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
 pub(super) fn collect_text_variants(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
     let is_mail = mail::is_mail(file);
-    push_decodings(sink, file, text, !is_mail && !looks_quoted_printable(text))?;
+    collect_text_and_alternative_decodings(sink, file, text, !is_mail && !looks_quoted_printable(text))?;
     if is_mail {
         for message in mail::split_messages(file)? {
             collect_mail_text(sink, message)?;
@@ -55,13 +55,18 @@ pub(super) fn collect_text_variants(sink: &mut TextCollector, file: &[u8], text:
         // The text may be a quoted-printable mail fragment without headers.
         let decode = |piece: &str| mail::decode_quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
-        push_decodings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
+        collect_text_and_alternative_decodings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
     }
     // Labels in encoded content were read, but the personal data detectors cannot see it, so report it as unread.
     detect_encoded_content(text).map_or(Ok(()), Err)
 }
 
-fn push_decodings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<()> {
+fn collect_text_and_alternative_decodings(
+    sink: &mut TextCollector,
+    bytes: &[u8],
+    text: &str,
+    may_be_html: bool,
+) -> Result<()> {
     let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let legacy = if is_utf16 { None } else { LegacyText::from_bytes(bytes) };
     let legacy = legacy.map(|legacy| (legacy.detect_code_page().code_page, legacy));
@@ -91,7 +96,7 @@ fn collect_mail_text(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
     }
     for part in mail.parts {
         match part.content {
-            Err(reason) => sink.record_unread(reason),
+            Err(reason) => sink.record_first_extraction_error(reason),
             Ok(bytes) => sink.read_embedded_file(&bytes),
         }
     }
@@ -103,7 +108,10 @@ pub(crate) fn detect_encoded_content(text: &str) -> Option<ExtractionError> {
     let has_line = |start| find_text_after_line_prefix(text, start).next().is_some();
     if has_line("-----BEGIN PGP MESSAGE") || has_line("-----BEGIN AGE ENCRYPTED") {
         Some(ExtractionError::Encrypted)
-    } else if declares_encoding(text, "base64") || has_line("begin 644 ") || text.contains("<office:binary-data") {
+    } else if declares_transfer_encoding(text, "base64")
+        || has_line("begin 644 ")
+        || text.contains("<office:binary-data")
+    {
         Some(ExtractionError::Embedded)
     } else if text.starts_with("{\\rtf") || text.starts_with("%!PS") {
         Some(ExtractionError::Binary)
@@ -114,10 +122,10 @@ pub(crate) fn detect_encoded_content(text: &str) -> Option<ExtractionError> {
 
 /// Whether a text has the source of a quoted-printable mail in it.
 pub(crate) fn declares_quoted_printable(text: &str) -> bool {
-    declares_encoding(text, "quoted-printable")
+    declares_transfer_encoding(text, "quoted-printable")
 }
 
-fn declares_encoding(text: &str, name: &str) -> bool {
+fn declares_transfer_encoding(text: &str, name: &str) -> bool {
     find_text_after_line_prefix(text, "Content-Transfer-Encoding:")
         .any(|value| value.to_ascii_lowercase().contains(name))
 }

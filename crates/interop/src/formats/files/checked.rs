@@ -32,7 +32,7 @@ impl CheckedFile {
     pub fn new(kind: FileKind, units: &Units) -> Self {
         let text =
             units::rebuild_wrapped_file(kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
-        let text = if kind == FileKind::Yara { yara::prepare_for_joining(&text) } else { text };
+        let text = if kind == FileKind::Yara { yara::sanitise_for_concatenation(&text) } else { text };
         let rules = match kind {
             FileKind::Sigma => sigma::parse_items(&text).map(|mut items| {
                 items.iter_mut().for_each(|item| item.part.values = String::new());

@@ -18,7 +18,7 @@ pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (Restriction
     for (position, piece) in extracted.pieces.iter().enumerate() {
         // Later pieces of a text file are its decoded forms.
         let is_decoded = is_text && position > 0;
-        found = found.and(find_signs_in_fragment(piece, is_decoded));
+        found = found.and(find_restrictions_in_fragment(piece, is_decoded));
     }
 
     // A victim column always needs human review, whatever the label.
@@ -29,32 +29,32 @@ pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (Restriction
 }
 
 /// Searches one piece of a file's text, in the way that suits its location.
-fn find_signs_in_fragment(piece: &extract::TextFragment, is_decoded: bool) -> RestrictionSigns {
+fn find_restrictions_in_fragment(piece: &extract::TextFragment, is_decoded: bool) -> RestrictionSigns {
     match &piece.place {
         // Microsoft Purview's sensitivity label.
         TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
             signs::in_field("classification", &piece.text)
         }
-        TextLocation::Property(name) => drop_ambiguous_signs(signs::in_field(name, &piece.text)),
+        TextLocation::Property(name) => drop_suspected_and_victim_hints(signs::in_field(name, &piece.text)),
         TextLocation::Margin => {
-            let lines = piece.text.lines().map(signs::in_cell).map(drop_ambiguous_signs);
+            let lines = piece.text.lines().map(signs::in_cell).map(drop_suspected_and_victim_hints);
             lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
         }
 
         // The hub's own scan does not see decoded text.
-        TextLocation::Body if is_decoded => signs::in_text(&piece.text).and(find_signs_in_tables(&piece.text)),
+        TextLocation::Body if is_decoded => signs::in_text(&piece.text).and(find_restrictions_in_tables(&piece.text)),
         TextLocation::Body | TextLocation::Comment => {
-            drop_ambiguous_signs(signs::in_text(&piece.text)).and(find_signs_in_tables(&piece.text))
+            drop_suspected_and_victim_hints(signs::in_text(&piece.text)).and(find_restrictions_in_tables(&piece.text))
         }
     }
 }
 
-fn drop_ambiguous_signs(signs: RestrictionSigns) -> RestrictionSigns {
+fn drop_suspected_and_victim_hints(signs: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { suspected: None, victim: false, ..signs }
 }
 
 /// Finds restriction hints in table cells, using the column heading or the preceding cell as the field name.
-fn find_signs_in_tables(text: &str) -> RestrictionSigns {
+fn find_restrictions_in_tables(text: &str) -> RestrictionSigns {
     let mut found = RestrictionSigns::default();
     let mut table: Option<TableHeader<'_>> = None;
 
@@ -62,12 +62,12 @@ fn find_signs_in_tables(text: &str) -> RestrictionSigns {
         // Read the line as a row of the current table, unless that has ended.
         table.take_if(|header| !header.fits_cell_count(line));
         if let Some(header) = &table {
-            found = header.add_row_signs(line, found);
+            found = header.add_restrictions_from_row(line, found);
         }
 
         // Also read it as names with their values beside them, as in `TLP | RED`.
         let Some(candidate) = TableHeader::parse(line) else { continue };
-        let beside = candidate.find_signs_beside_names(line);
+        let beside = candidate.find_restrictions_in_adjacent_cells(line);
         found = found.and(beside);
 
         // Names without such values may head a new table.
@@ -109,16 +109,16 @@ impl<'t> TableHeader<'t> {
     }
 
     /// Adds the signs in a row's cells, each read under its heading.
-    fn add_row_signs(&self, line: &'t str, found: RestrictionSigns) -> RestrictionSigns {
+    fn add_restrictions_from_row(&self, line: &'t str, found: RestrictionSigns) -> RestrictionSigns {
         self.pair_with_cells(split_cells(line, self.delimiter))
             .map(|(heading, cell)| signs::in_field(heading, cell))
             .fold(found, RestrictionSigns::and)
     }
 
     /// Reads each heading of this line with the next cell as its value.
-    fn find_signs_beside_names(&self, line: &'t str) -> RestrictionSigns {
+    fn find_restrictions_in_adjacent_cells(&self, line: &'t str) -> RestrictionSigns {
         self.pair_with_cells(split_cells(line, self.delimiter).skip(1))
-            .map(|(name, value)| drop_ambiguous_signs(signs::in_field(name, value)))
+            .map(|(name, value)| drop_suspected_and_victim_hints(signs::in_field(name, value)))
             .fold(RestrictionSigns::default(), RestrictionSigns::and)
     }
 }

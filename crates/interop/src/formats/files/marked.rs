@@ -95,7 +95,7 @@ impl MarkedFile {
 
         for part in &self.parts {
             let PartSigns { above, found } = PartSigns::find(text, part);
-            let handling = read_own_handling(part, found, &mut self.warnings);
+            let handling = derive_part_handling_from_signs(part, found, &mut self.warnings);
 
             // Signs cover the whole file if they say so, or are in one of its first two parts and that is not a rule.
             if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
@@ -104,7 +104,7 @@ impl MarkedFile {
 
             // A restriction above this part also covers all later ones, except those with a label of their own.
             inherited = inherited.merge(&handling_from_signs("file", &mut Vec::new(), keep_only_restrictions(above)));
-            self.stated.push(restrict_part(part, handling, &inherited));
+            self.stated.push(inherit_restrictions_and_confine_invalid(part, handling, &inherited));
         }
 
         self.warn_of_invalid_rules(text);
@@ -212,7 +212,11 @@ fn find_signs_in_range(text: &str, range: Range<usize>) -> RestrictionSigns {
 }
 
 /// Converts the signs found in a part to its handling. An unreadable label holds the part for review.
-fn read_own_handling(part: &FilePart, found: RestrictionSigns, warnings: &mut Vec<Warning>) -> StatedHandling {
+fn derive_part_handling_from_signs(
+    part: &FilePart,
+    found: RestrictionSigns,
+    warnings: &mut Vec<Warning>,
+) -> StatedHandling {
     let place = match part.kind {
         PartKind::Header => "file".to_owned(),
         _ => format!("rule `{}`", escape_for_display(&part.name)),
@@ -225,7 +229,11 @@ fn read_own_handling(part: &FilePart, found: RestrictionSigns, warnings: &mut Ve
 }
 
 /// Adds the inherited restrictions to an unlabelled part, and keeps an invalid one within its organisation.
-fn restrict_part(part: &FilePart, own: StatedHandling, inherited: &StatedHandling) -> StatedHandling {
+fn inherit_restrictions_and_confine_invalid(
+    part: &FilePart,
+    own: StatedHandling,
+    inherited: &StatedHandling,
+) -> StatedHandling {
     let handling = if part.signs.label.is_none() { own.merge(inherited) } else { own };
     if part.fault.is_some() { handling.limit_to_own_organisation() } else { handling }
 }

@@ -187,7 +187,7 @@ pub(super) fn require_valid_rule(text: &str, parts: &[FilePart]) -> Result<(), I
 }
 
 /// Finds the end of the file header: the last blank line in the leading comments. Comments directly above a rule belong to it.
-pub(super) fn find_header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -> usize {
+pub(super) fn find_header_comments_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -> usize {
     let blank_line = |gap: Range<usize>| {
         let space = text.get(gap.clone())?;
         let last = space.rfind('\n')?;

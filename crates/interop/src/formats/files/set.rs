@@ -187,8 +187,9 @@ impl RuleSet {
         let mut edits = Vec::new();
         for name in &item.names {
             let earlier_rules = names.get(name.text.as_str()).map_or(0, |name_use| name_use.rules);
-            let name_in_set =
-                self.claim_name(&name.text, earlier_rules, |attempt| derive_sigma_name(&name.text, uuid, attempt));
+            let name_in_set = self.claim_name(&name.text, earlier_rules, |attempt| {
+                derive_alternative_sigma_name(&name.text, uuid, attempt)
+            });
             if name_in_set != name.text {
                 edits.push((name.range.clone(), name_in_set.clone()));
             }
@@ -233,10 +234,10 @@ impl RuleSet {
             }
 
             let required_globals = if planned.is_early { &[] } else { globals.as_slice() };
-            let mut edits = build_yara_edits(planned.item, planned.name_in_set, &names, required_globals);
+            let mut edits = build_rule_namespacing_edits(planned.item, planned.name_in_set, &names, required_globals);
             edits.extend(self.deduplicate_import(planned.item));
             append_with_edits(&mut out, text, part.range.clone(), edits);
-            end_line(&mut out);
+            ensure_trailing_newline(&mut out);
         }
         out
     }
@@ -310,7 +311,7 @@ fn flag_items_to_emit_first(items: &[yara::YaraItem]) -> Vec<bool> {
 /// Builds the edits that rename a YARA rule to `name`, and keep it apart from the rules of other files.
 ///
 /// `names` has the new name of each item of the file, and `globals` the positions of the global rules that apply.
-fn build_yara_edits(item: &yara::YaraItem, name: &str, names: &[String], globals: &[usize]) -> Vec<Edit> {
+fn build_rule_namespacing_edits(item: &yara::YaraItem, name: &str, names: &[String], globals: &[usize]) -> Vec<Edit> {
     // Spell out wildcards, which would also match the rules of other files.
     let mut edits = Vec::new();
     for (range, rules) in &item.references {
@@ -344,13 +345,13 @@ fn push_sigma_rule(out: &mut String, text: &str, part: &FilePart, edits: Vec<Edi
 
     let mut rule = String::new();
     append_with_edits(&mut rule, text, part.range.start + lines_above.len()..part.body.end, edits);
-    out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(strip_separator));
-    end_line(out);
+    out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(strip_yaml_document_separator));
+    ensure_trailing_newline(out);
 
     push_comments(out, text.get(part.body.end..part.range.end).unwrap_or_default());
 }
 
-fn end_line(out: &mut String) {
+fn ensure_trailing_newline(out: &mut String) {
     if !out.ends_with('\n') {
         out.push('\n');
     }
@@ -383,23 +384,23 @@ fn propagate_omission_reasons(parts: &[&FilePart], mut reasons: Vec<Option<Strin
     reasons
 }
 
-fn strip_separator(line: &str) -> &str {
+fn strip_yaml_document_separator(line: &str) -> &str {
     if sigma::is_document_separator(line) { line.trim_start_matches(['-', ' ']) } else { line }
 }
 
 /// Appends the comments and empty lines among some lines of YAML.
 fn push_comments(out: &mut String, lines: &str) {
-    for line in lines.lines().map(|line| strip_separator(line).trim_start()) {
+    for line in lines.lines().map(|line| strip_yaml_document_separator(line).trim_start()) {
         if line.is_empty() || line.starts_with('#') {
             out.extend([line, "\n"]);
         }
     }
 }
 
-fn derive_sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+fn derive_alternative_sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     match uuid::Uuid::try_parse(name) {
         Ok(_) => derive_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
-        Err(_) if sigma::resembles_id(&append_uuid_suffix(name, uuid, 0)) => {
+        Err(_) if sigma::resembles_uuid(&append_uuid_suffix(name, uuid, 0)) => {
             append_uuid_suffix(&format!("{name}_rule"), uuid, attempt)
         }
         Err(_) => append_uuid_suffix(name, uuid, attempt),

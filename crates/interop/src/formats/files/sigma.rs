@@ -12,13 +12,13 @@ use std::ops::Range;
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
-    find_header_end, limit_exceeded_error, require_rules_and_propagate_errors,
+    find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
 pub(super) use item::SigmaItem;
 use item::SigmaRuleName;
-pub(super) use references::resembles_id;
+pub(super) use references::resembles_uuid;
 use references::{mark_circular_correlations_unloadable, resolve_references};
 use require::invalid_rule_error;
 
@@ -290,7 +290,7 @@ fn header_length(text: &str) -> usize {
         first => {
             let comments = lines_with_offsets(text, 0).take_while(|(at, _)| first.is_some_and(|(end, _)| *at < end));
             let blank = comments.filter(|(_, line)| line.trim().is_empty());
-            find_header_end(text, blank.map(|(at, line)| at.saturating_sub(1)..at + line.len()))
+            find_header_comments_end(text, blank.map(|(at, line)| at.saturating_sub(1)..at + line.len()))
         }
     }
 }
@@ -324,18 +324,18 @@ fn record_title_labels_and_values(part: &mut FilePart, root: &YamlNode) {
             "tags" => texts
                 .filter_map(|tag| tag.split_once('.'))
                 .for_each(|(name, tag)| part.record_handling_field(name, tag)),
-            "id" | "detection" => add_values(part, value),
+            "id" | "detection" => collect_scalar_values(part, value),
             key => texts.for_each(|text| part.record_handling_field(key, text)),
         }
     }
 }
 
-fn add_values(part: &mut FilePart, node: &YamlNode) {
+fn collect_scalar_values(part: &mut FilePart, node: &YamlNode) {
     match &node.value {
         YamlValue::Null => {}
         YamlValue::Scalar(text, _) => part.add_value(text.trim_matches('*')),
-        YamlValue::List(items) => items.iter().for_each(|item| add_values(part, item)),
-        YamlValue::Map(members) => members.iter().for_each(|(_, value)| add_values(part, value)),
+        YamlValue::List(items) => items.iter().for_each(|item| collect_scalar_values(part, item)),
+        YamlValue::Map(members) => members.iter().for_each(|(_, value)| collect_scalar_values(part, value)),
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
     let mut units = Units::default();
 
     // The unit for the whole file comes first. It has an empty path, and no text to search for a tag.
-    push_with_role_tag(&mut units, document, build_container(document, marked, uuid)?, &[], "");
+    push_unit_and_role_tag(&mut units, document, build_container(document, marked, uuid)?, &[], "");
 
     // Derive all ids first, because a part lists the ids of the parts that it needs.
     let ids = derive_part_ids(&marked.parts, uuid);
@@ -46,12 +46,12 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
             ("text", text),
             ("base64", document.base64.as_deref().unwrap_or_default()),
         ];
-        let attributes = build_filled_attributes(&place, &fields);
+        let attributes = build_non_empty_attributes(&place, &fields);
 
         // Give the unit its marking, the handling rules that decide who may receive it.
         let marking = marked.compute_part_marking(stated)?;
         let unit = Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes };
-        push_with_role_tag(&mut units, document, unit, &place, text);
+        push_unit_and_role_tag(&mut units, document, unit, &place, text);
     }
     Ok(units)
 }
@@ -84,13 +84,13 @@ fn format_dependencies(part: &FilePart, ids: &[ObjectUuid]) -> String {
 }
 
 /// Builds an attribute for each field that is not empty.
-fn build_filled_attributes(place: &[PathStep], fields: &[(&str, &str)]) -> Vec<Attribute> {
+fn build_non_empty_attributes(place: &[PathStep], fields: &[(&str, &str)]) -> Vec<Attribute> {
     let filled = fields.iter().filter(|(_, value)| !value.is_empty());
     filled.map(|(key, value)| build_text_attribute(place, key, value)).collect()
 }
 
 /// Adds a unit, and then its `cresset:identifier` tag. A reviewer's answer overrides a tag in the unit's `text`.
-fn push_with_role_tag(units: &mut Units, document: &WrappedFile, unit: Unit, place: &[PathStep], text: &str) {
+fn push_unit_and_role_tag(units: &mut Units, document: &WrappedFile, unit: Unit, place: &[PathStep], text: &str) {
     let in_text = ROLES.into_iter().filter_map(IdentifierRole::tag).find(|tag| text.contains(tag));
     let answer = unit.uuid.and_then(|uuid| document.answers.get(&uuid.hyphenated())).map(String::as_str);
     let Some(tag) = answer.or(in_text) else {
@@ -152,7 +152,7 @@ pub(super) fn rebuild_wrapped_file(kind: FileKind, units: &Units) -> Result<(Wra
         }
     }
 
-    let (text, omitted) = parts.join_complete_parts();
+    let (text, omitted) = parts.join_parts_with_visible_dependencies();
     if !text.is_empty() {
         document.text = Some(text);
     }
@@ -213,7 +213,7 @@ impl VisibleParts {
     }
 
     /// Joins the parts whose transitive dependencies are all visible. Also returns the number of the other parts.
-    fn join_complete_parts(&self) -> (String, usize) {
+    fn join_parts_with_visible_dependencies(&self) -> (String, usize) {
         let mut present: BTreeSet<ObjectUuid> = self.texts.iter().map(|(id, _)| *id).collect();
         let visible = present.len();
 

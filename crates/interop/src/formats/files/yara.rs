@@ -25,7 +25,7 @@ use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, append_with_edits, check_rule_size,
-    check_size_and_characters, find_header_end, limit_exceeded_error, require_rules_and_propagate_errors,
+    check_size_and_characters, find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use crate::formats::intake::IntakeError;
 use condition_token::ConditionToken;
@@ -34,7 +34,7 @@ use extent::{ItemExtent, NESTING_MAX};
 pub(super) use item::YaraItem;
 pub(super) use lexical::NAME_BYTES_MAX;
 use modules::MODULES;
-pub(super) use source::{has_rule, is_yara, prepare_for_joining, replace_with_spaces};
+pub(super) use source::{has_rule, is_yara, replace_with_spaces, sanitise_for_concatenation};
 use tokens::{Token, YaraTokenKind, code_tokens, find_token_span, tokenise, tokens_after_condition_keyword};
 use value_type::YaraType;
 
@@ -93,7 +93,10 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
 /// Returns the length of the comments that are about the whole file.
 fn measure_header(text: &str) -> usize {
     let comments = tokenise(text, 0).take_while(|token| !token.is_code());
-    find_header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()))
+    find_header_comments_end(
+        text,
+        comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()),
+    )
 }
 
 /// The offset after the next line break outside comments, unless code comes before it.
@@ -155,7 +158,7 @@ impl<'t> YaraFileParser<'t> {
     fn record_error_and_raw_values(&self, part: &mut FilePart, extent: &ItemExtent<'t>, fault: RuleError) {
         part.fault = Some(find_stray_character(self.text, &extent.code).unwrap_or(fault));
         part.unmet_requirement = None;
-        add_literals(part, self.text, &extent.code);
+        collect_string_literals(part, self.text, &extent.code);
 
         // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
         if !extent.is_closed {
@@ -182,7 +185,7 @@ impl<'t> YaraFileParser<'t> {
 
         previous.part.range.end = part.range.end;
         previous.part.body = part.range.end..part.range.end;
-        add_literals(&mut previous.part, self.text, &extent.code);
+        collect_string_literals(&mut previous.part, self.text, &extent.code);
         Ok(())
     }
 
@@ -346,7 +349,7 @@ impl<'t> YaraFileParser<'t> {
             }
 
             // A wildcard can match many rules. Stop at the limit, beyond which the file is refused anyway.
-            let rules = self.find_rules(token.text, word.find_wildcard());
+            let rules = self.find_rules_matching_name(token.text, word.find_wildcard());
             self.references += rules.len();
             if self.references > REFERENCES_MAX {
                 break;
@@ -375,7 +378,7 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// The positions of the earlier rules with this name or, if a star follows it, with this prefix.
-    fn find_rules(&self, name: &str, star: Option<&Token<'_>>) -> Vec<usize> {
+    fn find_rules_matching_name(&self, name: &str, star: Option<&Token<'_>>) -> Vec<usize> {
         let candidates = self.rules.range(name.to_owned()..);
         let matching =
             candidates.take_while(|(known, _)| *known == name || (star.is_some() && known.starts_with(name)));
@@ -448,7 +451,7 @@ fn record_labels_and_values(part: &mut FilePart, rule: &Rule) {
 }
 
 /// Collects the string literals of an invalid rule. If it is restricted, less restricted rules may not repeat them.
-fn add_literals(part: &mut FilePart, text: &str, within: &Range<usize>) {
+fn collect_string_literals(part: &mut FilePart, text: &str, within: &Range<usize>) {
     let mut before = [YaraTokenKind::Space; 2];
     for token in code_tokens(text, within) {
         if token.kind == YaraTokenKind::Literal && before == [YaraTokenKind::Pattern, YaraTokenKind::Mark] {

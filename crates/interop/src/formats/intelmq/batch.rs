@@ -50,13 +50,13 @@ impl Batch {
 
     /// Serialises the batch. `events` is a comma-separated list of JSON objects.
     pub fn write(&self, events: &str) -> String {
-        self.write_with_skipped(events, None)
+        self.serialise_with_skipped_events(events, None)
     }
 
     /// Writes a batch of IntelMQ events as one JSON document: first the batch's metadata, then the events. `events`
     /// holds their JSON objects, already joined by commas. `skipped` is a JSON array that lists the invalid events
     /// of the imported file. Both are copied as they are.
-    pub(super) fn write_with_skipped(&self, events: &str, skipped: Option<&str>) -> String {
+    pub(super) fn serialise_with_skipped_events(&self, events: &str, skipped: Option<&str>) -> String {
         let mut document = ObjectWriter::default();
         document.write_string_field("__type", "Batch");
         document.write_string_field("uuid", &self.uuid.hyphenated());
@@ -198,7 +198,10 @@ impl GroupedEvents {
             for events in lists {
                 uuid = derive_name_based_uuid(&uuid, &events.json);
                 let batch = Batch { uuid, timestamp: None, feed: feed.clone(), default_tlp: None, notify: None };
-                document.extend([batch.write_with_skipped(&events.json, skipped.take().as_deref()).as_str(), "\n"]);
+                document.extend([
+                    batch.serialise_with_skipped_events(&events.json, skipped.take().as_deref()).as_str(),
+                    "\n",
+                ]);
             }
         }
         document

@@ -6,7 +6,7 @@ use cresset_protocol::ids::Country;
 use cresset_protocol::object::marking::Tlp;
 
 use super::harmonization::{FEED, FieldType, HostRole, OBJECT};
-use super::labels::{is_event, is_routable};
+use super::labels::{is_event, may_route_event_automatically};
 use crate::formats::intake::IntakeError;
 use crate::values::json::{self, JsonError, Kind, Value, quote_json_string, write_key};
 use crate::values::labelling::escape_for_display;
@@ -127,7 +127,7 @@ impl Event {
         check_event(event)?;
         let feed = read_feed_name(event).map(Cow::into_owned);
         let mut victim_country = read_victim_country(event);
-        if victim_country.is_some() && !is_routable(event) {
+        if victim_country.is_some() && !may_route_event_automatically(event) {
             victim_country = None;
         }
 

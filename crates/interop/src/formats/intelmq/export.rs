@@ -83,8 +83,8 @@ fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'
     let container = view.units().of_kind(UnitKind::Container).next();
 
     // Read only the container: a title in a separate unit can be marked more strictly than the exported event.
-    let title = read_first_text(schema, container.as_deref(), FieldRoles::TITLE);
-    let creator = read_first_text(schema, container.as_deref(), FieldRoles::CREATOR_NAME);
+    let title = read_first_text_with_role(schema, container.as_deref(), FieldRoles::TITLE);
+    let creator = read_first_text_with_role(schema, container.as_deref(), FieldRoles::CREATOR_NAME);
 
     let mut skipped = 0;
     for indicator in indicators(schema, view) {
@@ -103,7 +103,7 @@ fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'
     skipped
 }
 
-fn read_first_text(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -> Option<String> {
+fn read_first_text_with_role(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -> Option<String> {
     let text = texts(schema, unit?, role).next()?;
     Some(text.into_owned())
 }

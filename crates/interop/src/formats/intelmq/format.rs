@@ -103,7 +103,9 @@ impl Format for IntelMqFormat {
             let timestamp = timestamp.or(batch.timestamp);
             let batch = Batch { default_tlp, timestamp, ..batch };
             amended.extend([
-                batch.write_with_skipped(strip_brackets(events), whole.get(SKIPPED).map(|list| list.raw)).as_str(),
+                batch
+                    .serialise_with_skipped_events(strip_brackets(events), whole.get(SKIPPED).map(|list| list.raw))
+                    .as_str(),
                 "\n",
             ]);
             Ok(())

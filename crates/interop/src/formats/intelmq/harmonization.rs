@@ -87,7 +87,7 @@ impl FieldType {
             Self::Any | Self::Text => (text.is_some(), "a string"),
             Self::Address => (is(|text| text.parse::<IpAddr>().is_ok()), "an IP address"),
             Self::Network => (is(|text| text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok()), "a network"),
-            Self::Domain => (is(is_host_name), "a domain name"),
+            Self::Domain => (is(is_valid_intelmq_host_name), "a domain name"),
             Self::Url => (is(|text| text.split_once("://").is_some_and(|(_, rest)| !rest.is_empty())), "a URL"),
             Self::Country => (is(|text| text.len() == 2 && text.is_ascii()), "a country code of two letters"),
             Self::Time => (is(|text| parse_posix_seconds(text).is_some()), "a time in ISO 8601"),
@@ -112,7 +112,7 @@ pub(super) fn parse_integer(text: &str) -> Option<i64> {
 }
 
 /// IntelMQ also accepts single-label names such as `localhost`.
-pub(super) fn is_host_name(text: &str) -> bool {
+pub(super) fn is_valid_intelmq_host_name(text: &str) -> bool {
     let is_plain = |label: &str| (1..64).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_graphic());
     let is_plain = text.trim_matches('.').split('.').all(is_plain) && !text.contains([':', '/', '?', '#']);
     if text.is_ascii() { is_plain && text.parse::<IpAddr>().is_err() } else { DomainName::read(text).is_some() }

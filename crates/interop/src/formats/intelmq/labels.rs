@@ -45,7 +45,7 @@ pub(crate) fn read_document_labels(document: &Value<'_>) -> Result<MarkedDocumen
     let mut warnings = Vec::new();
     if let Some(events) = document.as_slice() {
         let markings = events.iter().map(|event| read_event_marking(event, &mut warnings)).collect::<Result<_, _>>()?;
-        return Ok(build_marked_list(markings, warnings));
+        return Ok(build_document_from_event_markings(markings, warnings));
     }
     let marking = Some(read_event_marking(document, &mut warnings)?);
     Ok(MarkedDocument { format: FORMAT, name: "event".to_owned(), marking, elements: Vec::new(), warnings })
@@ -65,10 +65,10 @@ pub(crate) fn read_ndjson_markings(native: &[u8]) -> Result<MarkedDocument, Pars
         }
         offset += line.len() + 1;
     }
-    Ok(build_marked_list(markings, warnings))
+    Ok(build_document_from_event_markings(markings, warnings))
 }
 
-fn build_marked_list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
+fn build_document_from_event_markings(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
     let name = format!("list of {}", markings.len());
     let element = |(number, marking)| MarkedElement { name: format!("event {number}"), marking };
     let elements = (1..).zip(markings).map(element).collect();
@@ -146,7 +146,7 @@ fn collect_tag_and_role(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
 }
 
 /// Whether an event may be routed to a hub automatically. For TLP:RED, a person must name the recipient.
-pub(super) fn is_routable(event: &Value<'_>) -> bool {
+pub(super) fn may_route_event_automatically(event: &Value<'_>) -> bool {
     let stated = read_event_labels(event, &mut Vec::new());
     stated.held.is_none() && stated.role.is_none() && stated.tlp.max(stated.floor) <= Some(Tlp::Amber)
 }

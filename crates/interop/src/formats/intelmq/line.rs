@@ -12,7 +12,9 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
 use super::events::ObjectWriter;
-use super::harmonization::{FieldType, HostRole, TYPE, is_empty_or_placeholder, is_host_name, parse_integer};
+use super::harmonization::{
+    FieldType, HostRole, TYPE, is_empty_or_placeholder, is_valid_intelmq_host_name, parse_integer,
+};
 use crate::values::fields::parse_posix_seconds;
 use crate::values::json;
 use crate::values::json::quote_json_string;
@@ -93,10 +95,10 @@ fn harmonise_field<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
     let value = json::parse(json.as_bytes()).ok()?;
 
     if key == "__type" {
-        return keep_if(json == "\"Event\"", json);
+        return keep_json_if_valid(json == "\"Event\"", json);
     }
     if field_type == FieldType::Any {
-        return keep_if(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX, json);
+        return keep_json_if_valid(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX, json);
     }
     if is_empty_or_placeholder(&value) {
         return Some(Cow::Borrowed(json));
@@ -124,25 +126,27 @@ fn harmonise_scalar<'j>(field_type: FieldType, key: &str, text: &str, json: &'j 
         // These are either valid as they are, or rejected.
         FieldType::Address => {
             let address: IpAddr = text.parse().ok()?;
-            keep_if(address != Ipv4Addr::UNSPECIFIED, json)
+            keep_json_if_valid(address != Ipv4Addr::UNSPECIFIED, json)
         }
         FieldType::Network => {
             // Unlike the `ipnet` crate, Python refuses leading zeros.
             let address = text.split('/').next()?;
-            keep_if(address.parse::<IpAddr>().is_ok(), json)
+            keep_json_if_valid(address.parse::<IpAddr>().is_ok(), json)
         }
-        FieldType::Url => keep_if(is_url(text), json),
-        FieldType::Country => keep_if(is_string && text.bytes().all(|byte| byte.is_ascii_alphanumeric()), json),
+        FieldType::Url => keep_json_if_valid(is_url(text), json),
+        FieldType::Country => {
+            keep_json_if_valid(is_string && text.bytes().all(|byte| byte.is_ascii_alphanumeric()), json)
+        }
         FieldType::Number if name == "accuracy" => {
             let percent: f64 = text.parse().ok()?;
-            keep_if((0.0..=100.0).contains(&percent), json)
+            keep_json_if_valid((0.0..=100.0).contains(&percent), json)
         }
 
         // These may need another spelling.
         FieldType::Domain => to_ascii_host_name(text).map(to_json),
         FieldType::Time => normalise_time(text).map(to_json),
         FieldType::Integer => harmonise_integer(name, text, json),
-        FieldType::Text if !is_valid_text(key, name, text) => None,
+        FieldType::Text if !meets_text_field_constraints(key, name, text) => None,
         // IntelMQ cannot convert the number 0 to a string, nor any number to a lower-case string.
         FieldType::Text if !is_string => Some(Cow::Owned(quote_json_string(text))),
 
@@ -161,12 +165,12 @@ fn harmonise_integer<'j>(name: &str, text: &str, json: &'j str) -> Option<Cow<'j
     Some(if text.contains('.') { Cow::Owned(number.to_string()) } else { Cow::Borrowed(json) })
 }
 
-fn keep_if(is_valid: bool, json: &str) -> Option<Cow<'_, str>> {
+fn keep_json_if_valid(is_valid: bool, json: &str) -> Option<Cow<'_, str>> {
     if is_valid { Some(Cow::Borrowed(json)) } else { None }
 }
 
 /// The lengths and patterns of IntelMQ's `harmonization.conf`. `name` is the last part of the key.
-fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
+fn meets_text_field_constraints(key: &str, name: &str, text: &str) -> bool {
     let is_among = |words: &str| words.split(',').any(|word| word.eq_ignore_ascii_case(text));
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     match (key, name) {
@@ -189,7 +193,7 @@ fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
 /// Converts a host name to Punycode, because IntelMQ's own conversion follows IDNA 2003 and fails on newer names.
 fn to_ascii_host_name(text: &str) -> Option<String> {
     let name = if text.is_ascii() { text.to_owned() } else { idna::domain_to_ascii(text).ok()? };
-    is_host_name(name.trim_matches('.')).then_some(name)
+    is_valid_intelmq_host_name(name.trim_matches('.')).then_some(name)
 }
 
 /// Whether Python's `urlsplit` would find a valid host.

@@ -18,10 +18,10 @@ pub(super) struct IntelMqSchema;
 
 impl Schema for IntelMqSchema {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
-        match (event_key(field), field.path.first()) {
+        match (field_key_within_event(field), field.path.first()) {
             (Some(key), _) if is_main_value_key(unit, key) => FieldRoles::VALUE,
             // Redaction must keep `valid_until`, or the indicator would never expire at the recipient.
-            (Some("extra.valid_until"), _) if is_time(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
+            (Some("extra.valid_until"), _) if holds_single_timestamp(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
             (Some(key), _) => classify_event_field(key),
             (None, Some(PathStep::Key(key))) => classify_batch_field(key),
             _ => FieldRoles::NONE,
@@ -39,7 +39,8 @@ impl Schema for IntelMqSchema {
     }
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
-        let classification = unit.attributes.iter().find(|field| event_key(field) == Some(TYPE)).and_then(text);
+        let classification =
+            unit.attributes.iter().find(|field| field_key_within_event(field) == Some(TYPE)).and_then(text);
         let source = classification.and_then(|name| HostRole::from_classification(&name));
         // Only an event's own unit has a UUID. Its further names and addresses are context.
         let is_context = unit.uuid.is_none() && !HASH_TYPES.contains(&unit.type_name.as_str());
@@ -50,7 +51,7 @@ impl Schema for IntelMqSchema {
     }
 
     fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
-        let Some(key) = event_key(field) else { return &[] };
+        let Some(key) = field_key_within_event(field) else { return &[] };
         match FieldType::from_key(key) {
             None | Some(FieldType::Any) => field.path.get(2..).unwrap_or_default(),
             Some(_) => &[],
@@ -64,7 +65,7 @@ impl Schema for IntelMqSchema {
 }
 
 /// The key of a field within its event.
-pub(super) fn event_key(field: &Attribute) -> Option<&str> {
+pub(super) fn field_key_within_event(field: &Attribute) -> Option<&str> {
     match field.path.as_slice() {
         [PathStep::Key(list), _, PathStep::Key(key), ..] if list == EVENTS => Some(key),
         _ => None,
@@ -72,19 +73,20 @@ pub(super) fn event_key(field: &Attribute) -> Option<&str> {
 }
 
 /// Whether a field of an event holds one time and nothing else.
-fn is_time(field: &Attribute) -> bool {
+fn holds_single_timestamp(field: &Attribute) -> bool {
     field.path.len() == 3 && text(field).is_some_and(|text| parse_posix_seconds(&text).is_some())
 }
 
-pub(super) fn hash_type(key: &str) -> Option<&'static str> {
+pub(super) fn parse_hash_type_from_key(key: &str) -> Option<&'static str> {
     let name = key.strip_prefix("malware.hash.")?;
     HASH_TYPES.into_iter().find(|known| *known == name)
 }
 
 fn is_main_value_key(unit: &Unit, key: &str) -> bool {
     let has_address = || {
-        let is_address =
-            |field: &Attribute| event_key(field) == Some("source.ip") && field.value.len() > "\"N/A\"".len();
+        let is_address = |field: &Attribute| {
+            field_key_within_event(field) == Some("source.ip") && field.value.len() > "\"N/A\"".len()
+        };
         unit.attributes.iter().any(is_address)
     };
     match (unit.type_name.as_str(), key) {
@@ -93,7 +95,7 @@ fn is_main_value_key(unit: &Unit, key: &str) -> bool {
         ("ip-src" | "ip-dst", "source.network") => !has_address(),
         ("url", "source.url") | ("domain", "source.fqdn") | ("account", "source.account") => true,
         (TARGET, "destination.ip") => true,
-        (type_name, key) => hash_type(key) == Some(type_name),
+        (type_name, key) => parse_hash_type_from_key(key) == Some(type_name),
     }
 }
 

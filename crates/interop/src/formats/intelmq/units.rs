@@ -16,7 +16,7 @@ use super::batch::{Batch, EVENTS, SKIPPED};
 use super::events::{check_event, read_feed_name, read_victim_country};
 use super::harmonization::{FieldType, HostRole, TAGS, is_empty_or_placeholder};
 use super::labels::{not_intelmq_error, read_event_labels};
-use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
+use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, parse_hash_type_from_key};
 use crate::formats::format::{ParseError, ParsedObject, Warning, new_intelligence_object, new_unit};
 use crate::values::json::{Kind, Value};
 use crate::values::labelling::{escape_for_display, unrestricted_handling_rules};
@@ -301,7 +301,7 @@ fn misp_type_of_field(key: &str, source: HostRole) -> Option<&'static str> {
         "source.ip" => Some("ip-dst"),
         "source.fqdn" => Some("domain"),
         "source.url" => Some("url"),
-        _ => hash_type(key),
+        _ => parse_hash_type_from_key(key),
     }
 }
 

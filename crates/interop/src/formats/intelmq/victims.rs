@@ -3,7 +3,7 @@
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 
 use super::harmonization::parse_integer;
-use super::schema::event_key;
+use super::schema::field_key_within_event;
 use crate::values::fields::text;
 use crate::values::observable::Observable;
 
@@ -16,7 +16,7 @@ pub(crate) fn is_notification(container: &Unit) -> bool {
 }
 
 pub(crate) fn belongs_to_event(unit: &Unit) -> bool {
-    unit.attributes.first().is_some_and(|field| event_key(field).is_some())
+    unit.attributes.first().is_some_and(|field| field_key_within_event(field).is_some())
 }
 
 /// The identifiers of the endpoint that a unit describes. Prefers the source, because an infected system's destination is the
@@ -45,5 +45,5 @@ fn read_identifier(field: &Attribute, side: &str) -> Option<Observable> {
 }
 
 fn identifying_field_name<'f>(field: &'f Attribute, side: &str) -> Option<&'f str> {
-    event_key(field)?.strip_prefix(side).filter(|name| IDENTIFYING.contains(name))
+    field_key_within_event(field)?.strip_prefix(side).filter(|name| IDENTIFYING.contains(name))
 }

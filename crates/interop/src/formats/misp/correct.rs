@@ -23,7 +23,7 @@ pub fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocume
     let event = document.get(WRAPPER).unwrap_or(&document);
     let mut edits = TokenEdits { native, edits: Vec::new() };
     let at_the_source = match correction {
-        Correction::Label(tlp) => edits.correct_label(event, *tlp)?,
+        Correction::Label(tlp) => edits.set_missing_or_unclear_tlp(event, *tlp)?,
         Correction::Role { elements, role } => edits.add_role_tags(event, elements, *role)?,
     };
     edits.increment_timestamp(event)?;
@@ -37,7 +37,7 @@ struct TokenEdits<'a> {
 }
 
 impl TokenEdits<'_> {
-    fn correct_label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
+    fn set_missing_or_unclear_tlp(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
         let label = tlp.label().to_lowercase();
         let mut unclear = Vec::new();
         for_each_element(event, &mut |element| {
@@ -80,7 +80,7 @@ impl TokenEdits<'_> {
             }
         }
 
-        Ok(format!("add the tag `{tag}` to {}", describe_elements(event, &targets)))
+        Ok(format!("add the tag `{tag}` to {}", describe_element_counts(event, &targets)))
     }
 
     fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectionError> {
@@ -145,13 +145,13 @@ fn find_elements<'d, 'a>(
         }
     });
     elements.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| uuids.contains(&uuid)));
-    check_each_found_once(&elements, uuids)?;
+    check_one_element_per_uuid(&elements, uuids)?;
     Ok(elements)
 }
 
 /// Checks that each UUID has one element, since a duplicate would be tagged without review. Only a proposal may share
 /// its attribute's UUID.
-fn check_each_found_once(
+fn check_one_element_per_uuid(
     elements: &[(MispModel, &Value<'_>)],
     uuids: &BTreeSet<ObjectUuid>,
 ) -> Result<(), CorrectionError> {
@@ -171,7 +171,7 @@ fn check_each_found_once(
 }
 
 /// Counts elements in words, such as "the event and 2 attributes".
-fn describe_elements(event: &Value<'_>, elements: &[(MispModel, &Value<'_>)]) -> String {
+fn describe_element_counts(event: &Value<'_>, elements: &[(MispModel, &Value<'_>)]) -> String {
     let has_event = elements.iter().any(|(_, element)| std::ptr::eq(*element, event));
     let attributes = elements.iter().filter(|(model, _)| *model == MispModel::Attribute).count();
     let others = elements.len().saturating_sub(attributes + usize::from(has_event));

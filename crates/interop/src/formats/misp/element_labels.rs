@@ -6,7 +6,9 @@ use cresset_protocol::object::marking::IdentifierRole;
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::misp::foreign::{EventIdentity, ForeignReason};
 use crate::formats::misp::labels::{self, is_true, tag_names};
-use crate::formats::misp::roles::{UNKNOWN_ROLE_TAG, combine_with_tagged_role, derive_role, is_flagged_account};
+use crate::formats::misp::roles::{
+    UNKNOWN_ROLE_TAG, combine_with_tagged_role, derive_role, is_malicious_social_account,
+};
 use crate::formats::misp::schema::MispModel;
 use crate::formats::misp::victims::AttackTargets;
 use crate::values::json::{Kind, Value};
@@ -26,7 +28,7 @@ pub(super) struct ListContext<'o> {
 impl ListContext<'_> {
     /// The reason, if any, why the event's marking does not apply to a member.
     pub(super) fn find_foreign_reason(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
-        self.event?.find_foreign_reason(member, model)
+        self.event?.find_marking_exclusion_reason(member, model)
     }
 }
 
@@ -104,7 +106,7 @@ fn derive_attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> Ide
     let category = text("category");
     let type_name = text("type");
 
-    let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
+    let by_type = if is_malicious_social_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
         IdentifierRole::Attacker
     } else {
         derive_role(&category, &type_name)

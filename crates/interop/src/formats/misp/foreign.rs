@@ -42,7 +42,7 @@ impl EventIdentity {
 
     /// Says why the event's marking does not apply to a member of one of its own lists, or returns `None` if it
     /// does.
-    pub(super) fn find_foreign_reason(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
+    pub(super) fn find_marking_exclusion_reason(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
         if self.may_belong_to_other_event(element, model) {
             return Some(ForeignReason::OtherEvent);
         }

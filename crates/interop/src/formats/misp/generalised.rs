@@ -76,7 +76,7 @@ impl<'u> GeneralisedValues<'u> {
     pub(super) fn list_losses(&self, unit: &'u Unit) -> impl Iterator<Item = Loss> {
         let type_name = &unit.type_name;
         self.by_path.iter().map(move |(path, form)| Loss {
-            what: format!("`{}` of `{type_name}`: only its {}", last_key(path), form.name()),
+            what: format!("`{}` of `{type_name}`: only its {}", field_name_from_path(path), form.name()),
         })
     }
 
@@ -114,13 +114,13 @@ fn add_generalised_tag(
     path: &[PathStep],
     form: CoarserForm,
 ) -> Result<(), RebuildError> {
-    let name = format!("generalised:{}=\"{}\"", last_key(path), form.name());
+    let name = format!("generalised:{}=\"{}\"", field_name_from_path(path), form.name());
     let token = crate::values::json::quote_json_string(&name);
     let element = path.split_last().map_or(path, |(_, element)| element);
     let tag = [PathStep::Key("Tag".into()), PathStep::Tag(name.into()), PathStep::Key("name".into())];
     document.insert(&[element, &tag].concat(), &token)
 }
 
-fn last_key(path: &[PathStep]) -> &str {
+fn field_name_from_path(path: &[PathStep]) -> &str {
     if let Some(PathStep::Key(field)) = path.last() { field.as_str() } else { "value" }
 }

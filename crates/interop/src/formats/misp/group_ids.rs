@@ -23,7 +23,7 @@ pub fn resolve_groups(document: &mut [u8], groups: &[GroupId]) {
     // Replace in place each string that follows a key ending in `uuid`. Both UUIDs have the same length.
     for start in 0..document.len() {
         let (before, rest) = document.split_at_mut(start);
-        if ends_at_uuid_value(before)
+        if ends_before_uuid_value(before)
             && let Some(value) = rest.get_mut(..UUID_CHARS)
             && let Some(id) = ids.get(&*value)
         {
@@ -33,7 +33,7 @@ pub fn resolve_groups(document: &mut [u8], groups: &[GroupId]) {
 }
 
 /// Whether a JSON text ends with a key such as `"event_uuid"`, its colon and the opening quote of its value.
-fn ends_at_uuid_value(text: &[u8]) -> bool {
+fn ends_before_uuid_value(text: &[u8]) -> bool {
     let Some(before_quote) = text.strip_suffix(b"\"") else { return false };
     let Some(key) = before_quote.trim_ascii_end().strip_suffix(b":") else { return false };
     key.trim_ascii_end().ends_with(b"uuid\"")

@@ -27,7 +27,7 @@ pub(super) fn read_element_labels(
     if let Some(floor) = from_distribution.floor
         && Some(floor) > outer.floor
     {
-        warn_if_narrowed(floor, combined.tlp, place, warnings);
+        warn_if_distribution_tightens_tlp(floor, combined.tlp, place, warnings);
     }
     Ok(combined)
 }
@@ -53,7 +53,7 @@ fn read_handling_from_tags(
 }
 
 /// Warns if the TLP level that a distribution implies restricts more than the label would suggest.
-fn warn_if_narrowed(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut Vec<Warning>) {
+fn warn_if_distribution_tightens_tlp(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut Vec<Warning>) {
     let place = place.to_owned();
     match label {
         Some(label) if label < floor => warnings.push(Warning::NarrowedByDistribution { place, label, floor }),
@@ -63,7 +63,7 @@ fn warn_if_narrowed(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut 
 }
 
 /// Reads restrictions from labels next to the `Event` wrapper.
-pub(super) fn read_labels_beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+pub(super) fn read_labels_outside_event_wrapper(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut reading = LabelCollector::new("document", warnings);
     collect_nonstandard_labels(document, &|_| true, &mut reading);
     reading.finish()

@@ -43,7 +43,8 @@ use crate::formats::misp::portions::PortionPlan;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement};
 use wrapper::{
-    EVENT_FIELDS, TITLE_WITHHELD, WRAPPER, build_event_document, is_wrapped, not_misp_error, require_single_event,
+    EVENT_FIELDS, TITLE_WITHHELD, WRAPPER, build_event_document, has_event_wrapper, not_misp_error,
+    require_single_event,
 };
 
 pub use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
@@ -95,7 +96,7 @@ impl Format for MispFormat {
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         require_misp_media_type(view)?;
-        let document = build_event_document(view, is_wrapped(view.units()), view.units().iter())?;
+        let document = build_event_document(view, has_event_wrapper(view.units()), view.units().iter())?;
         Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
     }
 

@@ -11,7 +11,7 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::units::ELEMENT_UNITS_MAX;
-use super::{WRAPPER, build_event_document, is_wrapped};
+use super::{WRAPPER, build_event_document, has_event_wrapper};
 use crate::formats::format::RebuildError;
 use crate::values::json::DocumentBuilder;
 
@@ -87,15 +87,15 @@ impl PortionPlan {
     /// # Errors
     /// A unit spans several elements, so its labels would be ambiguous.
     pub(super) fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
-        Self::with_budget(view, PORTION_BYTES)
+        Self::plan_within_byte_budget(view, PORTION_BYTES)
     }
 
     /// Plans how to rebuild a large MISP event in portions of about `budget` bytes, since rebuilding it at once
     /// takes too much memory. The event (`view`) is stored as small pieces called units. Those of one element, such
     /// as an attribute and its tags, stay in one portion, and the event's own fields are repeated in every portion.
-    pub(super) fn with_budget(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
+    pub(super) fn plan_within_byte_budget(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
         // Record whether the JSON has the outer `{"Event": ...}`, which adds a step to every path.
-        let is_wrapped = is_wrapped(view.units());
+        let is_wrapped = has_event_wrapper(view.units());
         let mut event_units = Units::default();
         let mut event_bytes = 0;
         let mut has_out_of_range_number = false;
@@ -107,7 +107,7 @@ impl PortionPlan {
             has_out_of_range_number |= contains_out_of_range_number(&unit);
             let bytes = estimate_unit_bytes(&unit);
 
-            let Some((list, step)) = locate_unit(&unit, is_wrapped)? else {
+            let Some((list, step)) = find_element_containing_unit(&unit, is_wrapped)? else {
                 // The unit is in no element, so it belongs to the event itself.
                 event_bytes += bytes;
                 event_units.push(unit.into_owned());
@@ -180,14 +180,14 @@ fn assign_portions(elements: &[ElementSize], budget: usize) -> Vec<u32> {
 }
 
 /// The list and element that contain a unit; `None` for an event-level unit.
-fn locate_unit(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
-    let mut places = unit.attributes.iter().map(|attribute| locate_attribute(attribute, is_wrapped));
+fn find_element_containing_unit(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
+    let mut places = unit.attributes.iter().map(|attribute| find_element_containing_attribute(attribute, is_wrapped));
     let first = places.next().flatten();
     let is_one = places.all(|place| place == first) && (first.is_none() || unit.kind != UnitKind::Container);
     if is_one { Ok(first) } else { Err(RebuildError::Astride) }
 }
 
-fn locate_attribute(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> {
+fn find_element_containing_attribute(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> {
     let path = match attribute.path.as_slice() {
         [PathStep::Key(wrapper), inside @ ..] if is_wrapped && wrapper == WRAPPER => inside,
         _ if is_wrapped => return None,

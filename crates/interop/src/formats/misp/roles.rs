@@ -20,7 +20,7 @@ pub(super) fn derive_role(category: &str, type_name: &str) -> IdentifierRole {
 }
 
 /// Whether an attribute is a social network account that its author marked as malicious with `to_ids`.
-pub(super) fn is_flagged_account(category: &str, type_name: &str, to_ids: bool) -> bool {
+pub(super) fn is_malicious_social_account(category: &str, type_name: &str, to_ids: bool) -> bool {
     to_ids && category == "Social network" && matches!(type_name, "github-username" | "twitter-id" | "jabber-id")
 }
 

@@ -92,7 +92,7 @@ impl EventSplitter {
         // Labels beside the wrapper apply to the event too.
         let is_wrapped = !std::ptr::eq(document, event);
         let wrapper_labels = if is_wrapped {
-            labels::read_labels_beside_event(document, &mut self.warnings)
+            labels::read_labels_outside_event_wrapper(document, &mut self.warnings)
         } else {
             StatedHandling::default()
         };
@@ -189,16 +189,16 @@ impl EventSplitter {
 
             // Embedded records, such as the creating organisation or a copy of a referenced attribute.
             (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => {
-                self.add_record(value, key, model, None, parent)
+                self.add_embedded_record(value, key, model, None, parent)
             }
             (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
                 self.add_embedded_element_copy(value, key, model, parent)
             }
             (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
-                self.add_records(value, key, model, parent)
+                self.add_embedded_record_list(value, key, model, parent)
             }
             (Kind::Object(_), ..) if is_group => self.add_sharing_group(value, parent),
-            _ => self.add_unshared_field(value, key, parent),
+            _ => self.add_local_or_nonconforming_field(value, key, parent),
         }
     }
 
@@ -212,11 +212,11 @@ impl EventSplitter {
     ) -> Result<(), ParseError> {
         // Discard warnings, because the original element has already reported them.
         let copy_labels = labels::read_element_labels(value, "copy", parent.labels, &mut Vec::new())?;
-        self.add_record(value, key, model, Some(copy_labels), parent)
+        self.add_embedded_record(value, key, model, Some(copy_labels), parent)
     }
 
     /// Adds a field that is only for the users of its server, or does not fit the format.
-    fn add_unshared_field(
+    fn add_local_or_nonconforming_field(
         &mut self,
         value: &Value<'_>,
         key: &str,
@@ -269,7 +269,7 @@ impl EventSplitter {
     /// join the unit of `outer`, and are shared or withheld with it. If labels such as `tlp:red` make it more
     /// restricted, it gets a unit of its own. `copy_labels` are the record's own labels, if it is a copy of another
     /// element.
-    fn add_record(
+    fn add_embedded_record(
         &mut self,
         member: &Value<'_>,
         key: &str,
@@ -300,7 +300,7 @@ impl EventSplitter {
         self.add_fields(&CurrentElement { unit, labels: &labels, marking: &marking, ..part })
     }
 
-    fn add_records(
+    fn add_embedded_record_list(
         &mut self,
         list: &Value<'_>,
         key: &str,
@@ -311,7 +311,7 @@ impl EventSplitter {
         for member in list.members() {
             self.path.push(steps.allocate_step(&member, outer.marking, None));
             match member.kind {
-                Kind::Object(_) => self.add_record(&member, key, model, None, outer)?,
+                Kind::Object(_) => self.add_embedded_record(&member, key, model, None, outer)?,
                 _ => self.add_unknown_field(&member, key, outer.model.name(), outer)?,
             }
             self.path.pop();
@@ -339,7 +339,7 @@ impl EventSplitter {
             let member = &*member;
             self.count_and_limit_invalid_members(member, kind)?;
             let labels = self.resolve_member_labels(member, model, &place, parent)?;
-            let marking = reuse_if_equal(labels.to_marking()?, parent.marking);
+            let marking = reuse_parent_marking_if_equal(labels.to_marking()?, parent.marking);
 
             // Open the member's unit, and add its fields below its own path. The path names it by its UUID if possible.
             let step = steps.allocate_step(member, &marking, Some(parent.marking));
@@ -523,7 +523,7 @@ fn is_creator_email_or_login(model: MispModel, key: &str, value: &Value<'_>) -> 
 }
 
 /// Shares the parent's allocation if it can, because later passes compare shared markings by pointer.
-fn reuse_if_equal(marking: Marking, parent: &Marking) -> Marking {
+fn reuse_parent_marking_if_equal(marking: Marking, parent: &Marking) -> Marking {
     if marking == *parent { parent.clone() } else { marking }
 }
 

@@ -35,7 +35,7 @@ impl AttackTargets {
     }
 
     /// Whether an object names another element as a target.
-    pub(super) fn object_names_target(object: &Value<'_>) -> bool {
+    pub(super) fn object_references_attack_target(object: &Value<'_>) -> bool {
         members(object, "ObjectReference")
             .any(|reference| ATTACKS.contains(&read_text_field(&reference, "relationship_type").as_str()))
     }

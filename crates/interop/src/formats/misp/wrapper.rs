@@ -79,7 +79,7 @@ pub(super) fn build_event_document<'u>(
 
 pub(super) const TITLE_WITHHELD: &str = "(title withheld)";
 
-pub(super) fn is_wrapped(units: &Units) -> bool {
+pub(super) fn has_event_wrapper(units: &Units) -> bool {
     let is_inside = |attribute: &Attribute| {
         matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1
     };

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::vocabulary::{ContextWord, is_in_class};
+use super::vocabulary::{ContextWord, belongs_to_word_class};
 use super::words::{has_address_or_hash, is_alphanumeric_or_non_ascii, slice, split_words};
 
 /// Bytes of context read on each side of a keyword.
@@ -35,22 +35,23 @@ impl<'t> TermContext<'t> {
         }
     }
 
-    pub(super) fn sentence_before(self) -> &'t str {
+    pub(super) fn sentence_part_before_term(self) -> &'t str {
         [". ", "! ", "? ", ";"].into_iter().fold(self.before, |text, end| text.rsplit(end).next().unwrap_or_default())
     }
 
-    pub(super) fn sentence_after(self) -> &'t str {
+    pub(super) fn sentence_part_after_term(self) -> &'t str {
         [". ", "! ", "? ", ";"].into_iter().fold(self.after, |text, end| text.split(end).next().unwrap_or_default())
     }
 
     /// The words before it, back to any punctuation.
-    pub(super) fn clause_before(self) -> &'t str {
-        let clause = self.sentence_before().rsplit(|c| ",:|()[]{}<>#*/=\"\t\\".contains(c)).next().unwrap_or_default();
+    pub(super) fn clause_part_before_term(self) -> &'t str {
+        let clause =
+            self.sentence_part_before_term().rsplit(|c| ",:|()[]{}<>#*/=\"\t\\".contains(c)).next().unwrap_or_default();
         clause.rsplit("- ").next().unwrap_or_default()
     }
 
     pub(super) fn begins_clause(self) -> bool {
-        !self.clause_before().contains(is_alphanumeric_or_non_ascii)
+        !self.clause_part_before_term().contains(is_alphanumeric_or_non_ascii)
     }
 
     /// The word that follows with only spaces between.
@@ -87,18 +88,22 @@ impl<'t> TermContext<'t> {
 
     /// What the term refers to, judging by preceding words such as "this document is marked" or "keep it".
     pub(super) fn find_subject(self) -> Option<StatementSubject> {
-        let mut words = split_words(self.sentence_before()).rev().peekable();
-        let is_link = |word: &&str| is_in_class(word, ContextWord::Link) || is_in_class(word, ContextWord::Filler);
+        let mut words = split_words(self.sentence_part_before_term()).rev().peekable();
+        let is_link = |word: &&str| {
+            belongs_to_word_class(word, ContextWord::Link) || belongs_to_word_class(word, ContextWord::Filler)
+        };
         let links = std::iter::from_fn(|| words.next_if(is_link)).take(LINKS_MAX).count();
         let noun = words.next()?;
 
         // A heading such as "Document classification:".
         let is_heading = words.peek().is_none() && links > 0;
-        let is_pointed_at =
-            is_in_class(noun, ContextWord::This) || words.take(2).any(|word| is_in_class(word, ContextWord::This));
-        if is_in_class(noun, ContextWord::Document) && (is_pointed_at || is_heading) {
+        let is_pointed_at = belongs_to_word_class(noun, ContextWord::This)
+            || words.take(2).any(|word| belongs_to_word_class(word, ContextWord::This));
+        if belongs_to_word_class(noun, ContextWord::Document) && (is_pointed_at || is_heading) {
             Some(StatementSubject::Document)
-        } else if is_in_class(noun, ContextWord::This) || (is_in_class(noun, ContextWord::Part) && is_pointed_at) {
+        } else if belongs_to_word_class(noun, ContextWord::This)
+            || (belongs_to_word_class(noun, ContextWord::Part) && is_pointed_at)
+        {
             Some(StatementSubject::Part)
         } else {
             None
@@ -107,8 +112,8 @@ impl<'t> TermContext<'t> {
 
     /// Whether "this document" or the like follows, as in "do not share this report".
     pub(super) fn is_followed_by_document_reference(self) -> bool {
-        let mut words = split_words(self.sentence_after());
-        words.next().is_some_and(|word| is_in_class(word, ContextWord::This))
-            && words.next().is_some_and(|word| is_in_class(word, ContextWord::Document))
+        let mut words = split_words(self.sentence_part_after_term());
+        words.next().is_some_and(|word| belongs_to_word_class(word, ContextWord::This))
+            && words.next().is_some_and(|word| belongs_to_word_class(word, ContextWord::Document))
     }
 }

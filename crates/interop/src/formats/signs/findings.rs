@@ -11,8 +11,8 @@ use data_encoding::BASE64_MIME;
 use super::RestrictionSigns;
 use super::names::{FieldKind, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::text::{has_only_restriction_words, in_text};
-use super::vocabulary::{ContextWord, is_in_class};
-use super::words::fold_text;
+use super::vocabulary::{ContextWord, belongs_to_word_class};
+use super::words::normalise_accents_and_lookalikes;
 use crate::formats::extract::AttachmentExtractor;
 use crate::formats::format::Format;
 use crate::values::fields;
@@ -56,7 +56,7 @@ impl KeyClassification {
         Self {
             kind: field_kind(key),
             signs: RestrictionSigns { label: None, ..in_text(key) },
-            is_filler: is_in_class(key, ContextWord::Filler),
+            is_filler: belongs_to_word_class(key, ContextWord::Filler),
             is_flag: !find_signs_in_flag(key, "true").and(find_signs_in_flag(key, "false")).is_empty(),
         }
     }
@@ -65,14 +65,17 @@ impl KeyClassification {
     fn find_signs(self, name: &str, value: &str) -> RestrictionSigns {
         let mut signs = match self.kind {
             None | Some(FieldKind::Victim) => RestrictionSigns::default(),
-            Some(kind) => find_signs_in_value(kind, &fold_text(value)),
+            Some(kind) => find_signs_in_value(kind, &normalise_accents_and_lookalikes(value)),
         };
         if self.is_flag {
             signs = signs.and(find_signs_in_flag(name, value));
         }
 
         // A key such as `x_tlp_red` counts unless its value switches it off.
-        if !self.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is_in_class(value, ContextWord::No) {
+        if !self.signs.is_empty()
+            && !matches!(value, "null" | "0" | "")
+            && !belongs_to_word_class(value, ContextWord::No)
+        {
             signs = signs.and(self.signs);
         }
         signs
@@ -269,7 +272,11 @@ impl<'f> RestrictionScanner<'f> {
         }
 
         // What the unit's marking already says can be dropped, unless it also restricts other units.
-        if applies_to_whole_object(signs, roles, unit) { signs } else { remove_covered_signs(signs, &unit.marking) }
+        if applies_to_whole_object(signs, roles, unit) {
+            signs
+        } else {
+            remove_restrictions_covered_by_marking(signs, &unit.marking)
+        }
     }
 
     /// Searches the text of an attached file for restrictions.
@@ -311,7 +318,7 @@ fn may_be_base64(value: &str) -> bool {
 }
 
 /// Removes the restriction hints that `marking` already covers.
-fn remove_covered_signs(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
+fn remove_restrictions_covered_by_marking(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
     let known = if marking.tlp_is_default { Tlp::Clear } else { marking.tlp };
     let tlp = signs.tlp.filter(|tlp| *tlp > known);
     let suspected = signs.suspected.filter(|tlp| *tlp > known);
@@ -331,7 +338,7 @@ fn find_signs_in_name_value_pair(unit: &Unit, key: &str, value: &str) -> Restric
     if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
         return RestrictionSigns::default();
     }
-    let value = fold_text(value);
+    let value = normalise_accents_and_lookalikes(value);
     if find_signs_in_value(FieldKind::Handling, &value).is_empty() {
         return RestrictionSigns::default();
     }

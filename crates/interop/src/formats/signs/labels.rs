@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
-use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, is_in_class};
+use super::vocabulary::{ContextWord, HintKeyword, belongs_to_word_class, find_colour_at, find_keyword};
 use super::words::{has_address_or_hash, is_alphanumeric_or_non_ascii, next_word, slice, split_words};
 
 /// Maximum filler words between a scheme's name and its colour.
@@ -84,7 +84,7 @@ fn classify_tlp_label(colour: Tlp, context: TermContext<'_>, subject: Option<Sta
 /// Reads a `TLP` that no colour follows. An unreadable label may mean the strictest level.
 fn read_tlp_without_colour(text: &str, scheme: Range<usize>, is_in_list: bool) -> Option<LabelMatch> {
     let context = TermContext::new(text, scheme.clone());
-    let signs = match read_irregular_label(context) {
+    let signs = match read_nonstandard_tlp_label(context) {
         Some(signs) => signs,
         None if has_unreadable_colour(context, is_in_list) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
         None => return None,
@@ -101,9 +101,9 @@ fn ends_title_or_row(context: TermContext<'_>) -> bool {
 fn is_only_mentioned(context: TermContext<'_>, colour: Tlp, is_marking: bool) -> bool {
     context.is_in_url()
         || is_negated(context)
-        || is_enumerated(context, colour)
+        || is_in_tlp_level_enumeration(context, colour)
         || (!is_marking && !ends_title_or_row(context) && is_only_explained(context))
-        || context.next_word().is_some_and(|word| is_in_class(word, ContextWord::Name))
+        || context.next_word().is_some_and(|word| belongs_to_word_class(word, ContextWord::Name))
 }
 
 /// The colour that follows the name of a scheme, and where it ends.
@@ -120,7 +120,7 @@ fn find_following_colour(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
         let skips_symbols = gap.split_once('\n').is_some_and(|(rest, _)| rest.contains(['?', '*']) && rest != ":**");
         match find_colour_at(near, &word) {
             Some((Tlp::Clear | Tlp::Green, _)) if skips_symbols => return None,
-            None if is_in_class(slice(near, word.clone()), ContextWord::Filler) => at = word.end,
+            None if belongs_to_word_class(slice(near, word.clone()), ContextWord::Filler) => at = word.end,
             colour => return colour,
         }
     }
@@ -128,7 +128,7 @@ fn find_following_colour(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
 }
 
 /// `tlp:ex:chr`, `RED (TLP)`, or an unreadable label such as `TLP:PURPLE` and `tlp = 3`.
-fn read_irregular_label(context: TermContext<'_>) -> Option<RestrictionSigns> {
+fn read_nonstandard_tlp_label(context: TermContext<'_>) -> Option<RestrictionSigns> {
     if context.after.get(..":ex:chr".len()).is_some_and(|rest| rest.eq_ignore_ascii_case(":ex:chr")) {
         return Some(RestrictionSigns { chatham_house: true, ..RestrictionSigns::default() });
     }
@@ -156,7 +156,7 @@ fn may_be_unknown_level(value: TermContext<'_>) -> bool {
     // A number counts even if words follow, because a YARA rule can be on one line: `tlp = 3 strings:`.
     let is_whole =
         value.ends_clause() && !value.is_part_of_name() || value.term.bytes().all(|byte| byte.is_ascii_digit());
-    is_whole && !value.after.starts_with(':') && !is_in_class(value.term, ContextWord::Nothing)
+    is_whole && !value.after.starts_with(':') && !belongs_to_word_class(value.term, ContextWord::Nothing)
 }
 
 /// Whether `TLP:` is followed by garbled text or, in a list, by any word that is not a colour.
@@ -167,7 +167,7 @@ fn has_unreadable_colour(context: TermContext<'_>, is_in_list: bool) -> bool {
     };
     let is_blank = first == "-"
         || value.contains(is_alphanumeric_or_non_ascii)
-            && split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
+            && split_words(value).all(|word| belongs_to_word_class(word, ContextWord::Nothing));
     let is_explained = first.contains("://") || first.eq_ignore_ascii_case("traffic");
     // Folding turns symbols and other scripts into asterisks.
     let is_garbled = context.term == "TLP" && (!first.is_ascii() || first.contains(['?', '*']));
@@ -176,17 +176,19 @@ fn has_unreadable_colour(context: TermContext<'_>, is_in_list: bool) -> bool {
 
 /// Whether the label is negated: "This is not TLP:RED", "no longer TLP:AMBER".
 fn is_negated(context: TermContext<'_>) -> bool {
-    split_words(context.clause_before()).next_back().is_some_and(|word| is_in_class(word, ContextWord::Denial))
+    split_words(context.clause_part_before_term())
+        .next_back()
+        .is_some_and(|word| belongs_to_word_class(word, ContextWord::Denial))
 }
 
 /// Whether the label is part of an enumeration: "TLP:RED, TLP:AMBER and TLP:GREEN".
-fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
+fn is_in_tlp_level_enumeration(context: TermContext<'_>, colour: Tlp) -> bool {
     let belongs = |word: &&str| {
-        is_in_class(word, ContextWord::Conjunction)
+        belongs_to_word_class(word, ContextWord::Conjunction)
             || matches!(find_keyword(word), Some(HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Colour(_)))
     };
-    let before = split_words(context.sentence_before()).rev().take_while(belongs);
-    let others = before.chain(split_words(context.sentence_after()).take_while(belongs)).filter_map(|word| {
+    let before = split_words(context.sentence_part_before_term()).rev().take_while(belongs);
+    let others = before.chain(split_words(context.sentence_part_after_term()).take_while(belongs)).filter_map(|word| {
         match find_keyword(word) {
             Some(HintKeyword::Colour(colour)) => Some(colour),
             _ => None,
@@ -197,18 +199,20 @@ fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
 
 /// Whether a sentence only explains a label ("TLP:RED means ...") and does not apply it to this text or to an indicator.
 fn is_only_explained(context: TermContext<'_>) -> bool {
-    let before = context.sentence_before();
-    let after = context.sentence_after();
+    let before = context.sentence_part_before_term();
+    let after = context.sentence_part_after_term();
     let points_here =
         split_words(after).any(|word| ["this", "below", "following"].iter().any(|it| it.eq_ignore_ascii_case(word)));
     let mut following = split_words(after);
     let is_general = match (following.next(), following.next()) {
         _ if points_here => return false,
-        (Some(verb), _) if is_in_class(verb, ContextWord::Means) => return true,
-        (Some(noun), Some(verb)) => is_in_class(noun, ContextWord::Document) && is_in_class(verb, ContextWord::Modal),
+        (Some(verb), _) if belongs_to_word_class(verb, ContextWord::Means) => return true,
+        (Some(noun), Some(verb)) => {
+            belongs_to_word_class(noun, ContextWord::Document) && belongs_to_word_class(verb, ContextWord::Modal)
+        }
         _ => false,
     };
-    (is_general || split_words(before).any(|word| is_in_class(word, ContextWord::Discussion)))
+    (is_general || split_words(before).any(|word| belongs_to_word_class(word, ContextWord::Discussion)))
         && !has_address_or_hash(before)
         && !has_address_or_hash(after)
 }
@@ -220,6 +224,6 @@ fn is_followed_by_definition(text: &str, context: TermContext<'_>, colour: Tlp, 
     }
     let following = slice(text, end..text.floor_char_boundary(end + DEFINITION_REACH));
     let definition = following.split("TLP").next().unwrap_or_default();
-    split_words(definition).any(|word| is_in_class(word, ContextWord::Definition))
+    split_words(definition).any(|word| belongs_to_word_class(word, ContextWord::Definition))
         && (colour < Tlp::Amber || !has_address_or_hash(definition))
 }

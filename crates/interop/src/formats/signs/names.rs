@@ -4,8 +4,8 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::TermContext;
-use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, find_term_at, is_in_class};
-use super::words::{fold_text, is_alphanumeric_or_non_ascii, next_word, slice, split_words};
+use super::vocabulary::{ContextWord, HintKeyword, belongs_to_word_class, find_colour_at, find_keyword, find_term_at};
+use super::words::{is_alphanumeric_or_non_ascii, next_word, normalise_accents_and_lookalikes, slice, split_words};
 
 /// Longer texts are not names.
 const NAME_BYTES_MAX: usize = 200;
@@ -36,7 +36,7 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
             Some((HintKeyword::Tlp, _)) => Some(FieldKind::Tlp),
             Some((HintKeyword::Pap, _)) => Some(FieldKind::Pap),
             Some((HintKeyword::Handling, _)) => kind.or(Some(FieldKind::Handling)),
-            _ if kind.is_some() && is_in_class(slice(&spaced, word), ContextWord::Filler) => kind,
+            _ if kind.is_some() && belongs_to_word_class(slice(&spaced, word), ContextWord::Filler) => kind,
             _ => None,
         };
     }
@@ -59,11 +59,11 @@ pub fn names_victim(name: &str) -> bool {
     let is_key = !name.contains(' ');
     is_clear_victim_word(first)
         || (is_key && split_words(&spaced).any(is_clear_victim_word))
-        || others.all(|word| is_in_class(word, ContextWord::Target))
+        || others.all(|word| belongs_to_word_class(word, ContextWord::Target))
 }
 
 fn is_subject_or_number(word: &str) -> bool {
-    is_in_class(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit())
+    belongs_to_word_class(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// "Offer" means victim in Danish and Swedish, but is more often the English word.
@@ -77,7 +77,7 @@ fn is_clear_victim_word(word: &str) -> bool {
 
 /// The colour that a value consists of: `green`, `TLP:AMBER-STRICT`, `tlp.red`, `ROT`.
 pub fn colour(value: &str) -> Option<Tlp> {
-    let value = fold_text(Some(value).filter(|value| value.len() <= NAME_BYTES_MAX)?);
+    let value = normalise_accents_and_lookalikes(Some(value).filter(|value| value.len() <= NAME_BYTES_MAX)?);
     let (colour, end) = parse_leading_colour(&value)?;
     next_word(&value, end).is_none().then_some(colour)
 }
@@ -95,8 +95,10 @@ fn parse_leading_colour(value: &str) -> Option<(Tlp, usize)> {
 
 /// The restriction hints in a folded value, given the kind of its field.
 pub(super) fn find_signs_in_value(kind: FieldKind, value: &str) -> RestrictionSigns {
-    let is_empty = split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
-    let colour = parse_leading_colour(value).filter(|(_, end)| is_whole_term(value, *end)).map(|(colour, _)| colour);
+    let is_empty = split_words(value).all(|word| belongs_to_word_class(word, ContextWord::Nothing));
+    let colour = parse_leading_colour(value)
+        .filter(|(_, end)| is_standalone_leading_term(value, *end))
+        .map(|(colour, _)| colour);
 
     match (kind, colour) {
         (FieldKind::Victim, _) => RestrictionSigns { victim: !is_empty, ..RestrictionSigns::default() },
@@ -108,21 +110,21 @@ pub(super) fn find_signs_in_value(kind: FieldKind, value: &str) -> RestrictionSi
         (FieldKind::Tlp | FieldKind::Pap, None) if is_empty => RestrictionSigns::default(),
         (FieldKind::Tlp, None) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
         (FieldKind::Pap, None) => RestrictionSigns::from_pap_colour(Tlp::Red),
-        (FieldKind::Handling, None) => read_leading_stamp(value),
+        (FieldKind::Handling, None) => read_leading_confidentiality_notice(value),
     }
 }
 
 /// Whether the start of a value up to `end` stands by itself: "Amber (members only)" is a colour, "Red Hat" is not.
-fn is_whole_term(value: &str, end: usize) -> bool {
+fn is_standalone_leading_term(value: &str, end: usize) -> bool {
     TermContext::new(value, 0..end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"))
 }
 
 /// Reads a request or stamp, such as "confidential", at the start of a value.
-fn read_leading_stamp(value: &str) -> RestrictionSigns {
+fn read_leading_confidentiality_notice(value: &str) -> RestrictionSigns {
     let first = next_word(value, 0).and_then(|word| find_term_at(value, &word));
     match first {
         Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) => RestrictionSigns::from_suspected_tlp(tlp),
-        Some((HintKeyword::WeakStamp(tlp), end)) if is_whole_term(value, end) => {
+        Some((HintKeyword::WeakStamp(tlp), end)) if is_standalone_leading_term(value, end) => {
             RestrictionSigns::from_suspected_tlp(tlp)
         }
         _ => RestrictionSigns::default(),
@@ -132,8 +134,8 @@ fn read_leading_stamp(value: &str) -> RestrictionSigns {
 /// The restriction hints in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
 pub(super) fn find_signs_in_flag(name: &str, value: &str) -> RestrictionSigns {
     let value = value.trim_matches(|c| !is_alphanumeric_or_non_ascii(c));
-    let is_set = is_in_class(value, ContextWord::Yes);
-    let is_cleared = is_in_class(value, ContextWord::No);
+    let is_set = belongs_to_word_class(value, ContextWord::Yes);
+    let is_cleared = belongs_to_word_class(value, ContextWord::No);
     if !is_set && !is_cleared {
         return RestrictionSigns::default();
     }
@@ -167,7 +169,7 @@ fn is_sharing_word(word: &str) -> bool {
 
 /// A folded name with one space between its words, also those of `camelCase` and `TLPLevel`.
 fn normalise_name(name: &str) -> Option<String> {
-    let name = fold_text(Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?);
+    let name = normalise_accents_and_lookalikes(Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?);
     let mut spaced = String::with_capacity(name.len() + 4);
     for word in split_words(&name) {
         if !spaced.is_empty() {

@@ -254,7 +254,7 @@ impl<'v> RestrictionPass<'v> {
         let Some(governing) = self.findings_by_element.get_mut(element) else { return Ok(None) };
         let mut limit = governing.limit.clone();
         for (finding, id, place) in std::mem::take(&mut governing.findings) {
-            let Some(rules) = self.decide_handling(&finding, id, stated) else { continue };
+            let Some(rules) = self.derive_added_restrictions_from_finding(&finding, id, stated) else { continue };
             let own = Marking::stated(rules)?;
             let sign = describe_restriction_signs(finding.signs);
             let is_whole = element.is_empty();
@@ -271,7 +271,7 @@ impl<'v> RestrictionPass<'v> {
 
     /// Returns the limits that a finding, such as "TLP:RED" in a comment, adds to an element's `stated` marking, or
     /// `None` if it adds none. `id` identifies the finding in a reviewer's verdicts.
-    fn decide_handling(
+    fn derive_added_restrictions_from_finding(
         &mut self,
         finding: &RestrictionFinding,
         id: Fingerprint,
@@ -355,11 +355,11 @@ impl<'v> RestrictionPass<'v> {
             self.add_unique_warning(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }
-        Self::build_field_units(unit, victims, unknown)
+        Self::build_restricted_field_units(unit, victims, unknown)
     }
 
     /// Builds a restricted unit for the victim fields of `unit`, and one for its unknown fields, if it has any.
-    fn build_field_units(
+    fn build_restricted_field_units(
         unit: &Unit,
         victims: Vec<Attribute>,
         unknown: Vec<Attribute>,

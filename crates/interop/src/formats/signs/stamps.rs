@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::names::names_victim;
-use super::vocabulary::{ContextWord, HintKeyword, is_in_class};
+use super::vocabulary::{ContextWord, HintKeyword, belongs_to_word_class};
 use super::words::{has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, split_words};
 
 /// Maximum words after a request such as "do not share" that are searched for its audience.
@@ -14,7 +14,7 @@ const AUDIENCE_WORDS_MAX: usize = 5;
 /// Decides whether a request ("do not share") or stamp ("confidential") restricts the text around it, and returns
 /// the TLP level that it suggests. Returns `None` if the words are merely mentioned. `is_whole` means that the text
 /// has nothing else, and `is_in_list` that it comes from a list of indicators.
-pub(super) fn read_request_or_stamp(
+pub(super) fn read_confidentiality_notice(
     term: HintKeyword,
     context: TermContext<'_>,
     is_whole: bool,
@@ -22,14 +22,14 @@ pub(super) fn read_request_or_stamp(
 ) -> Option<RestrictionSigns> {
     // Ignore a term that is only a piece of some longer value.
     let is_phrase = split_words(context.term).nth(1).is_some();
-    if is_inside_value(context, is_phrase) {
+    if is_inside_literal_or_identifier(context, is_phrase) {
         return None;
     }
 
     // The term restricts if it stands where a marking would, or if a sentence applies it to this text.
     let subject = context.find_subject();
-    let (tlp, is_marking) = classify_term(term, context, is_phrase, is_whole)?;
-    let is_statement = subject.is_some() && (context.ends_clause() || has_continuation(context));
+    let (tlp, is_marking) = infer_term_tlp_and_prominence(term, context, is_phrase, is_whole)?;
+    let is_statement = subject.is_some() && (context.ends_clause() || is_followed_by_scope_word(context));
 
     // In a list, it can also restrict in the middle of any sentence.
     let is_mid_sentence = !is_marking && !is_statement;
@@ -52,26 +52,31 @@ fn adjust_level_to_audience(tlp: Tlp, context: TermContext<'_>, is_mid_sentence:
         return tlp;
     }
 
-    let takes_audience = has_continuation(context) || (is_mid_sentence && !context.ends_clause());
+    let takes_audience = is_followed_by_scope_word(context) || (is_mid_sentence && !context.ends_clause());
     if takes_audience && names_public_audience(context) { Tlp::Green } else { tlp }
 }
 
 /// A word in a URL, a search string or a file name says nothing about this text.
-fn is_inside_value(context: TermContext<'_>, is_phrase: bool) -> bool {
+fn is_inside_literal_or_identifier(context: TermContext<'_>, is_phrase: bool) -> bool {
     let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
     context.is_in_url() || is_in_yara_string(context) || !is_phrase && (is_quoted || context.is_part_of_name())
 }
 
 /// Returns the level that a request or stamp suggests, and whether it stands where a marking would.
-fn classify_term(term: HintKeyword, context: TermContext<'_>, is_phrase: bool, is_whole: bool) -> Option<(Tlp, bool)> {
+fn infer_term_tlp_and_prominence(
+    term: HintKeyword,
+    context: TermContext<'_>,
+    is_phrase: bool,
+    is_whole: bool,
+) -> Option<(Tlp, bool)> {
     match term {
         HintKeyword::Request(tlp) if context.ends_clause() => Some((tlp, true)),
         HintKeyword::Request(tlp) => Some((
             tlp,
-            has_continuation(context) && (has_only_lead_words_before(context) || is_in_capitals(context.term)),
+            is_followed_by_scope_word(context) && (has_only_lead_words_before(context) || is_in_capitals(context.term)),
         )),
-        HintKeyword::Stamp(tlp) if is_phrase => Some((tlp, is_phrase_stamp(context))),
-        HintKeyword::Stamp(tlp) => Some((tlp, (is_whole && context.ends_clause()) || is_word_stamp(context))),
+        HintKeyword::Stamp(tlp) if is_phrase => Some((tlp, is_phrase_used_as_marking(context))),
+        HintKeyword::Stamp(tlp) => Some((tlp, (is_whole && context.ends_clause()) || is_word_used_as_marking(context))),
         HintKeyword::WeakStamp(tlp) if is_common_word_marking(context, context.find_subject()) => Some((tlp, true)),
         _ => None,
     }
@@ -79,39 +84,42 @@ fn classify_term(term: HintKeyword, context: TermContext<'_>, is_phrase: bool, i
 
 /// Whether the words after a term name the public as its audience.
 fn names_public_audience(context: TermContext<'_>) -> bool {
-    split_words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is_in_class(word, ContextWord::Public))
+    split_words(context.sentence_part_after_term())
+        .take(AUDIENCE_WORDS_MAX)
+        .any(|word| belongs_to_word_class(word, ContextWord::Public))
 }
 
 /// Whether nothing but words such as "please" and "strictly" precede the term in its clause.
 fn has_only_lead_words_before(context: TermContext<'_>) -> bool {
-    split_words(context.clause_before()).all(|word| is_in_class(word, ContextWord::Lead))
+    split_words(context.clause_part_before_term()).all(|word| belongs_to_word_class(word, ContextWord::Lead))
 }
 
 /// Whether a word such as "outside" or "this" follows the term.
-fn has_continuation(context: TermContext<'_>) -> bool {
-    context
-        .next_word()
-        .is_some_and(|word| is_in_class(word, ContextWord::Continuation) || is_in_class(word, ContextWord::This))
+fn is_followed_by_scope_word(context: TermContext<'_>) -> bool {
+    context.next_word().is_some_and(|word| {
+        belongs_to_word_class(word, ContextWord::Continuation) || belongs_to_word_class(word, ContextWord::This)
+    })
 }
 
 /// Whether a phrase such as "for internal use only" is used as a stamp.
-fn is_phrase_stamp(context: TermContext<'_>) -> bool {
+fn is_phrase_used_as_marking(context: TermContext<'_>) -> bool {
     let ends = context.ends_clause();
-    (has_only_lead_words_before(context) && (ends || has_continuation(context)))
+    (has_only_lead_words_before(context) && (ends || is_followed_by_scope_word(context)))
         || (is_in_capitals(context.term) && ends)
 }
 
 /// Whether one word is used as a stamp: "Example Corp Confidential", "strictly confidential", "Confidential report".
-fn is_word_stamp(context: TermContext<'_>) -> bool {
+fn is_word_used_as_marking(context: TermContext<'_>) -> bool {
     let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
-    let is_heading = is_capitalised(context.term) && split_words(context.clause_before()).all(is_capitalised);
+    let is_heading = is_capitalised(context.term) && split_words(context.clause_part_before_term()).all(is_capitalised);
     let is_stressed = has_only_lead_words_before(context)
         && !context.begins_clause()
-        && context.sentence_before() == context.clause_before();
+        && context.sentence_part_before_term() == context.clause_part_before_term();
 
-    let mut rest = split_words(context.sentence_after());
-    let is_title =
-        is_heading && rest.next().is_some_and(|word| is_in_class(word, ContextWord::Document)) && rest.next().is_none();
+    let mut rest = split_words(context.sentence_part_after_term());
+    let is_title = is_heading
+        && rest.next().is_some_and(|word| belongs_to_word_class(word, ContextWord::Document))
+        && rest.next().is_none();
     is_title || (context.ends_clause() && (is_heading || is_stressed || is_in_capitals(context.term)))
 }
 
@@ -125,22 +133,25 @@ fn is_common_word_marking(context: TermContext<'_>, subject: Option<StatementSub
 
 /// Whether a term in a sentence is a restriction, unlike in "steals confidential data" or "the families do not share code".
 fn restricts_in_sentence(term: HintKeyword, context: TermContext<'_>, is_phrase: bool) -> bool {
-    let previous = split_words(context.clause_before()).next_back();
+    let previous = split_words(context.clause_part_before_term()).next_back();
     // "TLP:RED means named recipients only" explains a label.
-    if split_words(context.clause_before()).rev().take(2).any(|word| is_in_class(word, ContextWord::Means))
-        && context.sentence_before().contains("TLP")
+    if split_words(context.clause_part_before_term())
+        .rev()
+        .take(2)
+        .any(|word| belongs_to_word_class(word, ContextWord::Means))
+        && context.sentence_part_before_term().contains("TLP")
     {
         return false;
     }
 
     let object = if matches!(term, HintKeyword::Request(_)) { context.next_word() } else { previous };
     let is_predicate = previous
-        .is_some_and(|word| is_in_class(word, ContextWord::Link) && word != "a" && word != "and")
+        .is_some_and(|word| belongs_to_word_class(word, ContextWord::Link) && word != "a" && word != "and")
         || context.ends_clause() && !context.after.starts_with(',');
     let is_specific = is_phrase || term != HintKeyword::Stamp(Tlp::Amber);
     (is_specific || is_predicate)
         && !context.is_part_of_name()
-        && !object.is_some_and(|word| is_in_class(word, ContextWord::Unrelated))
+        && !object.is_some_and(|word| belongs_to_word_class(word, ContextWord::Unrelated))
 }
 
 /// Whether it is in a string that a YARA rule searches for, such as a line of a ransom note.
@@ -179,13 +190,13 @@ pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
 
 /// Whether the term is in a heading whose value, after the colon or in the line `below`, identifies a victim.
 fn is_victim_heading_with_value(context: TermContext<'_>, below: &str) -> bool {
-    let Some((name, value)) = context.sentence_after().split_once([':', '=']) else { return false };
+    let Some((name, value)) = context.sentence_part_after_term().split_once([':', '=']) else { return false };
     let value = if value.contains(is_alphanumeric_or_non_ascii) { value } else { below };
 
-    let is_heading =
-        split_words(name.split('(').next().unwrap_or_default()).all(|word| is_in_class(word, ContextWord::Subject));
+    let is_heading = split_words(name.split('(').next().unwrap_or_default())
+        .all(|word| belongs_to_word_class(word, ContextWord::Subject));
     is_heading
-        && names_victim(&[context.clause_before(), context.term].concat())
+        && names_victim(&[context.clause_part_before_term(), context.term].concat())
         && (is_victim_name(context.term, value) || value.split_whitespace().take(2).any(has_address_or_hash))
 }
 
@@ -194,6 +205,6 @@ fn is_victim_name(term: &str, value: &str) -> bool {
     // Reports list the countries and sectors of "victims", and name the organisation of a "victim".
     let is_singular = ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(term));
     is_singular
-        && !split_words(value).all(|word| is_in_class(word, ContextWord::Generic))
+        && !split_words(value).all(|word| belongs_to_word_class(word, ContextWord::Generic))
         && split_words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()))
 }

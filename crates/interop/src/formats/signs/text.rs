@@ -9,8 +9,11 @@ use super::context::TermContext;
 use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
 use super::names::{FieldKind, colour, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
-use super::vocabulary::{HintKeyword, find_colour_at, find_term_at, is_in_any_class, is_in_class};
-use super::words::{fold_text, has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, slice};
+use super::vocabulary::{HintKeyword, belongs_to_any_word_class, belongs_to_word_class, find_colour_at, find_term_at};
+use super::words::{
+    has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, normalise_accents_and_lookalikes,
+    slice,
+};
 use super::{RestrictionSigns, quotation, stamps};
 
 /// Maximum length of the explanation after a label in a TLP legend.
@@ -31,7 +34,9 @@ struct ScanOptions {
 /// The restriction hints in a text of any length.
 pub fn in_text(text: &str) -> RestrictionSigns {
     let mut all = RestrictionSigns::default();
-    report_restriction_hints(&fold_text(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
+    report_restriction_hints(&normalise_accents_and_lookalikes(text), ScanOptions::default(), &mut |_, signs| {
+        all = all.and(signs)
+    });
     all
 }
 
@@ -46,7 +51,7 @@ pub(crate) fn find_signs_in_list_lines(text: &str) -> BTreeMap<usize, Restrictio
 }
 
 fn find_signs_by_line(text: &str, options: ScanOptions) -> BTreeMap<usize, RestrictionSigns> {
-    let text = fold_text(text);
+    let text = normalise_accents_and_lookalikes(text);
     let mut lines = BTreeMap::<usize, RestrictionSigns>::new();
     let mut position = 0;
     let mut line = 0;
@@ -76,24 +81,28 @@ pub(crate) fn find_signs_in_list_cell(text: &str) -> RestrictionSigns {
 fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
     let alone = colour(text).filter(|colour| stamps::restricts_without_tlp_prefix(*colour, text.trim()));
     let mut all = alone.map(RestrictionSigns::from_stated_tlp).unwrap_or_default();
-    report_restriction_hints(&fold_text(text), ScanOptions { is_cell: true, is_in_list }, &mut |_, signs| {
-        all = all.and(signs)
-    });
+    report_restriction_hints(
+        &normalise_accents_and_lookalikes(text),
+        ScanOptions { is_cell: true, is_in_list },
+        &mut |_, signs| all = all.and(signs),
+    );
     all
 }
 
 /// The restriction hints in a field, by its name and its value.
 pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
-    let by_name = field_kind(name).map(|kind| find_signs_in_value(kind, &fold_text(value))).unwrap_or_default();
+    let by_name = field_kind(name)
+        .map(|kind| find_signs_in_value(kind, &normalise_accents_and_lookalikes(value)))
+        .unwrap_or_default();
     by_name.and(find_signs_in_flag(name, value)).and(in_text(value))
 }
 
 /// Whether a text has no word that could be content: "TLP:RED", "Classification: confidential, do not share".
 pub(crate) fn has_only_restriction_words(text: &str) -> bool {
-    let text = fold_text(text);
+    let text = normalise_accents_and_lookalikes(text);
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
-        let is_glue = || is_in_any_class(slice(&text, word.clone()), &[Filler, Lead, Conjunction]);
+        let is_glue = || belongs_to_any_word_class(slice(&text, word.clone()), &[Filler, Lead, Conjunction]);
         at = match find_term_at(&text, &word) {
             Some((_, end)) => end,
             None if is_glue() => word.end,
@@ -105,7 +114,7 @@ pub(crate) fn has_only_restriction_words(text: &str) -> bool {
 
 /// The folded words of a text that are not part of a label, a request or a stamp.
 pub(crate) fn remove_restriction_and_filler_words(text: &str) -> String {
-    let text = fold_text(text);
+    let text = normalise_accents_and_lookalikes(text);
     let mut others = Vec::new();
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
@@ -114,7 +123,7 @@ pub(crate) fn remove_restriction_and_filler_words(text: &str) -> String {
             .filter(|(term, _)| !matches!(term, HintKeyword::WeakStamp(_) | HintKeyword::Victim));
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
-        let is_glue = is_in_any_class(word, &[Filler, Conjunction, This, Document]);
+        let is_glue = belongs_to_any_word_class(word, &[Filler, Conjunction, This, Document]);
         if term.is_none() && !is_glue {
             others.push(word);
         }
@@ -176,7 +185,7 @@ fn report_restriction_hints(text: &str, options: ScanOptions, report: &mut dyn F
     while let Some(word) = next_word(text, position) {
         position = word.end;
         let Some((term, end)) = find_term_at(text, &word) else { continue };
-        let Some(hint) = read_hint(text, term, &word, end, options) else { continue };
+        let Some(hint) = interpret_restriction_keyword(text, term, &word, end, options) else { continue };
         position = position.max(hint.end);
 
         // A legend that explains the TLP colours restricts nothing. Defer the hints that may be part of one.
@@ -194,7 +203,7 @@ fn report_restriction_hints(text: &str, options: ScanOptions, report: &mut dyn F
 /// Decides whether a keyword found in free text, such as "TLP" or "confidential", really restricts sharing, by
 /// passing it to the reader for its kind. The keyword (`term`) runs from its first `word` to the byte offset `end`.
 /// Returns what the hint says and where it ends, or `None` if there is no hint.
-fn read_hint(
+fn interpret_restriction_keyword(
     text: &str,
     term: HintKeyword,
     word: &Range<usize>,
@@ -222,7 +231,7 @@ fn read_hint(
         // "Do not share" or "confidential", unless it is quoted from an attacker's bait, such as a phishing mail. A
         // stamp at the level of TLP:RED counts even there.
         HintKeyword::Request(_) | HintKeyword::Stamp(_) | HintKeyword::WeakStamp(_) => {
-            read_stamp_outside_lure(text, term, range, options)?
+            read_restriction_unless_quoting_lure(text, term, range, options)?
         }
     };
 
@@ -261,7 +270,7 @@ fn read_victim_mention(text: &str, range: Range<usize>) -> RestrictionSigns {
     RestrictionSigns { victim, ..RestrictionSigns::default() }
 }
 
-fn read_stamp_outside_lure(
+fn read_restriction_unless_quoting_lure(
     text: &str,
     term: HintKeyword,
     range: Range<usize>,
@@ -269,7 +278,7 @@ fn read_stamp_outside_lure(
 ) -> Option<RestrictionSigns> {
     let context = TermContext::new(text, range.clone());
     let is_whole_text = text.len() <= range.len() + 2;
-    let signs = stamps::read_request_or_stamp(term, context, is_whole_text, options.is_in_list)?;
+    let signs = stamps::read_confidentiality_notice(term, context, is_whole_text, options.is_in_list)?;
 
     // A classification mark needs review even in a lure, which may be a stolen document.
     let is_field = context.before.len() + range.len() + context.after.len() == text.len();
@@ -282,8 +291,9 @@ fn read_stamp_outside_lure(
 /// The value in `sharing = "RED"` or `Classification level: Internal`.
 fn find_assigned_value(name: TermContext<'_>) -> Option<&str> {
     let (rest_of_name, value) = name.after.split_once([':', '='])?;
-    let is_name =
-        rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is_in_class(word, Filler));
+    let is_name = rest_of_name
+        .split([' ', '_', '-', '"', '\''])
+        .all(|word| word.is_empty() || belongs_to_word_class(word, Filler));
     // Leave a following TLP or PAP label to the label reader, which recognises legends and negations.
     let is_label = next_word(value, 0)
         .and_then(|word| find_term_at(value, &word))

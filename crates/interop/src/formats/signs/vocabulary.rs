@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::words::{fold_text, next_word, slice, split_words};
+use super::words::{next_word, normalise_accents_and_lookalikes, slice, split_words};
 
 /// A word or phrase that can begin a restriction hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,7 +253,8 @@ struct Dictionary {
 }
 
 static DICTIONARY: LazyLock<Dictionary> = LazyLock::new(|| {
-    let spelled = |text: &str| Vec::from_iter(split_words(&fold_text(text)).map(str::to_ascii_lowercase));
+    let spelled =
+        |text: &str| Vec::from_iter(split_words(&normalise_accents_and_lookalikes(text)).map(str::to_ascii_lowercase));
     let mut all = Dictionary { terms: HashMap::new(), shapes: vec![false; 1 << 16], cues: HashMap::new() };
     for (term, phrases) in TERMS {
         for mut phrase in phrases.split(',').map(spelled) {
@@ -308,12 +309,12 @@ pub(super) fn find_keyword(word: &str) -> Option<HintKeyword> {
 }
 
 /// Whether a folded word belongs to the class `cue`.
-pub(super) fn is_in_class(word: &str, cue: ContextWord) -> bool {
+pub(super) fn belongs_to_word_class(word: &str, cue: ContextWord) -> bool {
     get_ignoring_case(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
 }
 
-pub(super) fn is_in_any_class(word: &str, cues: &[ContextWord]) -> bool {
-    cues.iter().any(|cue| is_in_class(word, *cue))
+pub(super) fn belongs_to_any_word_class(word: &str, cues: &[ContextWord]) -> bool {
+    cues.iter().any(|cue| belongs_to_word_class(word, *cue))
 }
 
 /// The colour that begins at a word, and where it ends.

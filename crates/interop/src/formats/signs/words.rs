@@ -1,4 +1,4 @@
-//! Text as words. After [`fold_text`], every character outside ASCII is a letter, so words can be found byte by byte.
+//! Text as words. After [`normalise_accents_and_lookalikes`], every character outside ASCII is a letter, so words can be found byte by byte.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use crate::values::labelling::{fold_look_alike, is_invisible};
 const LETTER_MAX: char = '\u{52f}';
 
 /// Removes accents and invisible characters and folds look-alikes. Line feeds and the case of ASCII letters stay.
-pub(super) fn fold_text(text: &str) -> Cow<'_, str> {
+pub(super) fn normalise_accents_and_lookalikes(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
         return Cow::Borrowed(text);
     }
@@ -25,13 +25,13 @@ pub(super) fn fold_text(text: &str) -> Cow<'_, str> {
             '‘' | '’' => folded.push('\''),
             '“' | '”' | '„' | '«' | '»' => folded.push('"'),
             'ß' => folded.push_str("ss"),
-            _ => decompose_compatible(c, |part| folded.extend(fold_letter(part))),
+            _ => decompose_compatible(c, |part| folded.extend(normalise_lookalike_letter(part))),
         }
     }
     Cow::Owned(folded)
 }
 
-fn fold_letter(c: char) -> Option<char> {
+fn normalise_lookalike_letter(c: char) -> Option<char> {
     if c.is_ascii() || is_combining_mark(c) {
         return c.is_ascii().then_some(c);
     }

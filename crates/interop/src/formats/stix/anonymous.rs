@@ -30,7 +30,7 @@ pub(super) enum Placeholder {
 }
 
 /// Classifies an identity's placeholder name; `None` for any other object.
-pub(super) fn detect_placeholder(object: &Value<'_>) -> Option<Placeholder> {
+pub(super) fn classify_placeholder_identity(object: &Value<'_>) -> Option<Placeholder> {
     let is_impersonal = read_text(object, "identity_class")? == "organization"
         && object.fields().all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));
     if !is_impersonal {

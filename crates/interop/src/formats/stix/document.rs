@@ -159,11 +159,11 @@ impl<'v, 'a> StixDocument<'v, 'a> {
             objects.push_str(text);
         }
 
-        self.wrap_objects(objects, added)
+        self.wrap_objects_in_original_shape(objects, added)
     }
 
     /// Puts comma-separated objects into the shape in which the document was submitted. Only a bundle gets `added`.
-    fn wrap_objects(&self, mut objects: String, added: Option<&str>) -> String {
+    fn wrap_objects_in_original_shape(&self, mut objects: String, added: Option<&str>) -> String {
         match self.shape {
             DocumentShape::Object => objects,
             DocumentShape::List => format!("[{objects}]"),

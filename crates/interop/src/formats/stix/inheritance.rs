@@ -224,7 +224,7 @@ impl InheritanceGraph {
 
     /// The labels of each vertex after inheriting from its containers or the reports that it wrote. `None` if it inherits nothing.
     fn compute_inherited_labels(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<StatedHandling>>>, ParseError> {
-        let all_labels = self.propagate_to_members(intern)?;
+        let all_labels = self.propagate_labels_to_members(intern)?;
         let authored_reports = self.compute_author_labels(&all_labels);
 
         let mut results = Vec::with_capacity(all_labels.len());
@@ -243,7 +243,7 @@ impl InheritanceGraph {
     /// Passes the labels of STIX containers, such as a TLP:AMBER report, down to their members and to the members
     /// of those. Returns the resulting labels of every object, by its vertex in the graph. `intern` returns a
     /// shared copy of a set of labels.
-    fn propagate_to_members(&self, intern: Intern<'_>) -> Result<Vec<Rc<StatedHandling>>, ParseError> {
+    fn propagate_labels_to_members(&self, intern: Intern<'_>) -> Result<Vec<Rc<StatedHandling>>, ParseError> {
         // Start from what each object states, and work through a queue until nothing changes. Labels only get
         // stricter, so this ends even if containers contain each other.
         let mut labels: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();

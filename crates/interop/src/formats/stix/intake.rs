@@ -223,7 +223,7 @@ fn is_stix_2_1(object: &Value<'_>) -> bool {
 
 /// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.
 fn lowest_allowed_label(facts: &ObjectAnalysis<'_>) -> Option<Tlp> {
-    (!facts.is_labelled && !facts.is_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
+    (!facts.is_labelled && !facts.is_marking_or_extension_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
 }
 
 /// The object's JSON with `added` appended to the list under `key`.

@@ -11,7 +11,7 @@ use super::inheritance::{InheritanceGraph, InheritanceNode, InheritanceResult};
 use super::lattice::{common_restrictions, merge_strictest, restricting_tlp, unrestricted_marking};
 use super::links::ReferenceKind;
 use super::object_analysis::{
-    ObjectAnalyser, ObjectAnalysis, ObjectMentions, StatedMarkingCache, WARNINGS_MAX, with_role,
+    ObjectAnalyser, ObjectAnalysis, ObjectMentions, StatedMarkingCache, WARNINGS_MAX, add_identifier_role_to_marking,
 };
 use super::object_markings::keep_only_restrictions;
 use super::selector::Step;
@@ -134,7 +134,7 @@ impl<'a> MarkingAnalysis<'a> {
     }
 
     /// Whether a recipient of `from` might not receive `id`. Always true within the document, as detectors have yet to run.
-    pub(super) fn may_be_hidden(&self, id: &str, from: &ObjectAnalysis<'_>) -> bool {
+    pub(super) fn may_reference_target_be_withheld(&self, id: &str, from: &ObjectAnalysis<'_>) -> bool {
         let Some(versions) = self.by_id.get(id) else { return false };
         let is_stricter = |target: &ObjectAnalysis<'_>| {
             !from.marking.at_least_as_strict_as(&target.marking) || target.restriction > restricting_tlp(&from.marking)
@@ -185,7 +185,7 @@ impl<'a> MarkingAnalysis<'a> {
             object.restriction = outcome.restriction;
 
             // The author's own label stands, and marking definitions are handled separately.
-            if object.has_own_label || object.is_definition() {
+            if object.has_own_label || object.is_marking_or_extension_definition() {
                 continue;
             }
 
@@ -210,7 +210,7 @@ impl<'a> MarkingAnalysis<'a> {
 
         let mut graph = InheritanceGraph::new(self.objects.len());
         for (position, object) in self.objects.iter().enumerate() {
-            if object.is_definition() {
+            if object.is_marking_or_extension_definition() {
                 continue;
             }
 
@@ -250,7 +250,7 @@ impl<'a> MarkingAnalysis<'a> {
             facts.marking = match &facts.imposed {
                 Some(imposed) if !imposed.tlp_is_default => merge_strictest(&facts.marking, imposed),
                 Some(imposed) => match imposed.identifier_role {
-                    Some(role) => with_role(&facts.marking, role),
+                    Some(role) => add_identifier_role_to_marking(&facts.marking, role),
                     None => continue,
                 },
                 None => continue,
@@ -318,9 +318,9 @@ impl<'a> MarkingAnalysis<'a> {
             };
 
             if facts.is_identifying && !is_anonymous && mentions.targets.contains(&facts.id) {
-                facts.marking = with_role(&facts.marking, IdentifierRole::Victim);
+                facts.marking = add_identifier_role_to_marking(&facts.marking, IdentifierRole::Victim);
             } else if facts.is_personal && !is_explained {
-                facts.marking = with_role(&facts.marking, IdentifierRole::Unknown);
+                facts.marking = add_identifier_role_to_marking(&facts.marking, IdentifierRole::Unknown);
             }
         }
     }

@@ -67,7 +67,7 @@ impl MarkingDefinitions {
         let stated = match self.known.get(id) {
             Some(stated) => stated.clone(),
             None => {
-                let stated = self.resolve_missing(id, warnings);
+                let stated = self.resolve_missing_definition(id, warnings);
                 self.known.insert(id.to_owned(), stated.clone());
                 stated
             }
@@ -80,7 +80,7 @@ impl MarkingDefinitions {
     }
 
     /// The meaning of a definition that was not added.
-    fn resolve_missing(&self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+    fn resolve_missing_definition(&self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
         if let Some(stated) = well_known::handling_for_id(id) {
             return stated;
         }

@@ -9,7 +9,7 @@ use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
-use super::anonymous::{Placeholder, detect_placeholder};
+use super::anonymous::{Placeholder, classify_placeholder_identity};
 use super::document::{StixDocument, not_stix_error, read_string_list};
 use super::lattice::{add_limits, merge_strictest, unrestricted_marking};
 use super::links::{self, StixReference};
@@ -68,7 +68,7 @@ impl ObjectAnalysis<'_> {
         &self.type_name
     }
 
-    pub(super) fn is_definition(&self) -> bool {
+    pub(super) fn is_marking_or_extension_definition(&self) -> bool {
         matches!(self.type_name(), "marking-definition" | "extension-definition")
     }
 
@@ -89,7 +89,7 @@ impl ObjectAnalysis<'_> {
 
     /// Whether it is an unlabelled definition, which is shared wherever the objects that use it are.
     pub(super) fn is_unlabelled_definition(&self) -> bool {
-        self.is_definition() && !self.is_labelled
+        self.is_marking_or_extension_definition() && !self.is_labelled
     }
 }
 
@@ -261,7 +261,7 @@ impl<'a> ObjectAnalyser<'a> {
             creator: if ignores_creator { None } else { read_text(object, "created_by_ref") },
             is_personal: is_personal && role.is_none(),
             is_identifying: can_identify_victim(&type_name, &class),
-            placeholder: if type_name == "identity" { detect_placeholder(object) } else { None },
+            placeholder: if type_name == "identity" { classify_placeholder_identity(object) } else { None },
             id,
             type_name,
         };
@@ -283,7 +283,7 @@ impl<'a> ObjectAnalyser<'a> {
             ObjectMarkings::from_object(object, &escape_for_display(id), &mut self.definitions, &mut self.warnings);
         self.warnings.truncate(WARNINGS_MAX);
 
-        let mut whole = add_floor_from_texts(explicit.whole.merge(bundle_labels), object);
+        let mut whole = raise_minimum_tlp_from_texts(explicit.whole.merge(bundle_labels), object);
         let is_labelled = whole.tlp.is_some() || whole.held.is_some();
         let parts = self.apply_granular_markings(type_name, explicit.parts, &mut whole)?;
 
@@ -304,7 +304,7 @@ impl<'a> ObjectAnalyser<'a> {
     ) -> Result<BTreeMap<Selector, Marking>, ParseError> {
         let mut parts = BTreeMap::new();
         for (selector, part) in granular {
-            if is_removable(type_name, &selector) {
+            if can_withhold_selected_property(type_name, &selector) {
                 parts.insert(selector, self.intern_property_marking(part)?);
             } else if selector.is_empty() {
                 *whole = whole.merge(&part);
@@ -331,7 +331,7 @@ impl<'a> ObjectAnalyser<'a> {
 }
 
 /// Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
-fn add_floor_from_texts(mut stated: StatedHandling, object: &Value<'_>) -> StatedHandling {
+fn raise_minimum_tlp_from_texts(mut stated: StatedHandling, object: &Value<'_>) -> StatedHandling {
     if stated.tlp.is_none() {
         stated.floor = stated.floor.max(find_tlp_in_texts(object));
     }
@@ -346,7 +346,7 @@ fn can_identify_victim(type_name: &str, identity_class: &str) -> bool {
 }
 
 /// Whether an object can be shared without the selected part. Names and content get placeholders, and lists can shrink.
-fn is_removable(type_name: &str, selector: &[Step]) -> bool {
+fn can_withhold_selected_property(type_name: &str, selector: &[Step]) -> bool {
     match selector {
         [Step::Key(key)] if key == "name" || key == "content" => true,
         [Step::Key(key), _] if key == "object_refs" => true,
@@ -407,7 +407,7 @@ pub(super) fn combine_selected_part_limits(parts: &BTreeMap<Selector, Marking>, 
     limits.reduce(|all, limits| merge_strictest(&all, &limits)).unwrap_or_else(unrestricted_marking)
 }
 
-pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
+pub(super) fn add_identifier_role_to_marking(marking: &Marking, role: IdentifierRole) -> Marking {
     add_limits(marking, HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) })
 }
 

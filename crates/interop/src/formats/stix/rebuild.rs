@@ -119,11 +119,15 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         rebuild_and_visit_valid_objects(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
 
-    wrap_objects(view, objects, count)
+    wrap_objects_in_published_shape(view, objects, count)
 }
 
 /// Gives `count` comma-separated objects the shape in which their document was published, if their number allows it.
-fn wrap_objects(view: &VerifiedView, objects: String, count: usize) -> Result<Vec<u8>, RebuildError> {
+fn wrap_objects_in_published_shape(
+    view: &VerifiedView,
+    objects: String,
+    count: usize,
+) -> Result<Vec<u8>, RebuildError> {
     let container = view.units().of_kind(UnitKind::Container).next();
     let has_shape = |shape: DocumentShape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
     if count == 1 && has_shape(DocumentShape::Object) {
@@ -230,7 +234,7 @@ fn list_placeholders(object: &Value<'_>, type_name: &str) -> Option<Vec<Property
 fn repair_granular_markings(object: &Value<'_>, list: &Value<'_>, granular: &mut Vec<String>) -> Option<String> {
     granular.clear();
     let mut entries = Vec::new();
-    for (definition_id, entry) in list.members().filter_map(|entry| adjust_selectors(object, &entry)) {
+    for (definition_id, entry) in list.members().filter_map(|entry| adjust_selectors_after_redaction(object, &entry)) {
         granular.extend(definition_id);
         entries.push(entry);
     }
@@ -265,7 +269,7 @@ fn granular_marking_refs(object: &Value<'_>) -> Vec<String> {
 
 /// Adjusts a granular marking to a redacted object, returning its definition id and new JSON. List indices may have changed, so a
 /// selector for a list member is widened to the whole list.
-fn adjust_selectors(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
+fn adjust_selectors_after_redaction(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
     let selectors = read_string_list(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
     let remaining = selectors.filter_map(|mut steps| {
         steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());

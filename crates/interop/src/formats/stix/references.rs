@@ -177,7 +177,7 @@ fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Res
 
     while let Some(from) = queue.pop() {
         let Some(source) = markings.get(from).cloned() else { continue };
-        for to in list_targets(edges, from) {
+        for to in list_successor_nodes(edges, from) {
             passes += 1;
             let Some(target) = markings.get_mut(to) else { continue };
 
@@ -197,7 +197,7 @@ fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Res
 }
 
 /// Lists where the edges from a node lead. The edges are sorted, so those are adjacent.
-fn list_targets(edges: &[(usize, usize)], from: usize) -> impl Iterator<Item = usize> {
+fn list_successor_nodes(edges: &[(usize, usize)], from: usize) -> impl Iterator<Item = usize> {
     let first = edges.partition_point(|edge| edge.0 < from);
     edges.get(first..).unwrap_or_default().iter().take_while(move |edge| edge.0 == from).map(|edge| edge.1)
 }

@@ -95,7 +95,7 @@ pub(super) fn repair_or_skip_invalid_objects(
     // Skipping an object, such as a TLP:RED report, must never let the others be shared more widely. Record the
     // skipped ones in the header, and refuse the file if that could happen.
     header.other = vec![(MEMBER.to_owned(), format!("[{}]", header_entries.join(",")))];
-    let verdict = check_skipped_objects(header, &valid).ok_or(first_fault)?;
+    let verdict = assess_whether_skipping_is_safe(header, &valid).ok_or(first_fault)?;
     if let SkipVerdict::CouldRestrict(index) = verdict
         && let Some((offset, cause)) = faults.get(index)
     {
@@ -120,7 +120,7 @@ fn validate_and_repair_objects(
             Err(error) => {
                 // Badly written times are the only fault that is repaired. Any other gets the object skipped.
                 let Some(repaired) = repair_timestamps(&object) else {
-                    results.add_invalid(position, &object, &error, lines)?;
+                    results.record_invalid_object(position, &object, &error, lines)?;
                     continue;
                 };
                 results.edits.insert(position, repaired);
@@ -142,7 +142,7 @@ fn validate_and_repair_objects(
 impl ValidationResults {
     /// Records that the invalid STIX object at `position` is to be skipped, so that the rest of its file can still be
     /// published. Fails, which rejects the whole file, if too many objects are invalid or this one is a JSON array.
-    fn add_invalid(
+    fn record_invalid_object(
         &mut self,
         position: usize,
         object: &Value<'_>,
@@ -189,7 +189,7 @@ fn repair_timestamps(object: &Value<'_>) -> Option<String> {
 
 /// Looks for a skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
 /// detectors from finding its values elsewhere. `None` if the document is unreadable.
-fn check_skipped_objects(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
+fn assess_whether_skipping_is_safe(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
     let mut native = Vec::new();
     header.append_document_with_header(&mut native, valid);
     let value = json::parse_large(&native).ok()?;
@@ -197,7 +197,7 @@ fn check_skipped_objects(header: &DocumentHeader, valid: &str) -> Option<SkipVer
     let outside = OutsideObjects::from_header(&document);
     let analysis = MarkingAnalysis::from_document(&document, &outside, &[]).ok()?;
 
-    let content = analysis.own_objects().iter().filter(|facts| !facts.is_definition());
+    let content = analysis.own_objects().iter().filter(|facts| !facts.is_marking_or_extension_definition());
     let widest = content.map(|facts| restricting_tlp(&facts.marking)).min()?;
     let mut skipped = analysis.outside_objects().iter().zip(&outside.objects);
 

@@ -12,7 +12,9 @@ use super::document::{OBJECTS, StixDocument};
 use super::lattice::{merge_strictest, unrestricted_marking};
 use super::links::is_optional_reference;
 use super::marking_analysis::MarkingAnalysis;
-use super::object_analysis::{ObjectAnalysis, combine_selected_part_limits, read_role_from_labels, with_role};
+use super::object_analysis::{
+    ObjectAnalysis, add_identifier_role_to_marking, combine_selected_part_limits, read_role_from_labels,
+};
 use super::selector;
 use super::validate::{read_text, read_timestamp, split_id};
 use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
@@ -155,7 +157,7 @@ impl DocumentMetadata {
             // An author's name is not a title. Nor is that of a definition, or of a possible victim or person.
             if analysis.creators.contains_key(&facts.id) {
                 creator_name.get_or_insert((name, name_marking));
-            } else if !facts.is_definition() && facts.marking.identifier_role.is_none() {
+            } else if !facts.is_marking_or_extension_definition() && facts.marking.identifier_role.is_none() {
                 let candidate = TitleCandidate::new(facts.type_name(), name_marking.tlp, position);
                 if best_title.is_none_or(|best| candidate < best) {
                     best_title = Some(candidate);
@@ -232,7 +234,8 @@ impl StixSplitRule<'_, '_> {
 
     fn build_object_unit_spec(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
         let is_creator = facts.type_name() == "identity" && self.analysis.creators.contains_key(&facts.id);
-        let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
+        let kind =
+            if is_creator || facts.is_marking_or_extension_definition() { UnitKind::Other } else { UnitKind::Object };
         let mut part = UnitSpec::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
 
         let Some(outline) = self.metadata else { return part };
@@ -279,7 +282,7 @@ impl StixSplitRule<'_, '_> {
             // A message's recipient is rarely the attacker, and an observed mailbox could belong to anybody.
             let is_observed_mailbox = facts.type_name() == "observed-data" && type_name == "email";
             if (type_name == "email-dst" || is_observed_mailbox) && !has_stated_role {
-                marking = with_role(&marking, IdentifierRole::Unknown);
+                marking = add_identifier_role_to_marking(&marking, IdentifierRole::Unknown);
             }
 
             // Include the document's UUID, so that two documents converted to MISP never share an attribute UUID.
@@ -331,7 +334,7 @@ impl StixSplitRule<'_, '_> {
 
             // A reference to an object that may be hidden gets its own unit, so that it can be withheld with that object.
             [Step::Key(key)] | [Step::Key(key), Step::Index(_)] if is_optional_reference(facts.type_name(), key) => {
-                let id = value.text().filter(|id| self.analysis.may_be_hidden(id, facts))?;
+                let id = value.text().filter(|id| self.analysis.may_reference_target_be_withheld(id, facts))?;
                 let (_, target) = split_id(&id)?;
                 Some(UnitSpec::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
             }

@@ -134,7 +134,7 @@ pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, Inv
     }
 
     let type_name = read_text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;
-    if !is_type_name(&type_name) {
+    if !is_valid_type_name(&type_name) {
         return Err(InvalidStixObject::Type);
     }
 
@@ -233,7 +233,7 @@ fn find_keys_for_type(table: &[(&str, &'static [&'static str])], type_name: &str
     table.iter().find(|(known, _)| *known == type_name).map(|(_, keys)| *keys)
 }
 
-fn is_type_name(name: &str) -> bool {
+fn is_valid_type_name(name: &str) -> bool {
     let is_allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
     (3..=TYPE_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) && name != "bundle"
 }

@@ -59,7 +59,7 @@ pub(super) fn extract_values(object: &Value<'_>, type_name: &str) -> Vec<StixVal
 fn extract_indicator_values(indicator: &Value<'_>) -> Vec<StixValue> {
     let mut values = match read_stix_pattern(indicator) {
         Some(source) => extract_pattern_values(source),
-        None => Vec::from_iter(extract_rule(indicator)),
+        None => Vec::from_iter(extract_non_stix_detection_rule(indicator)),
     };
 
     let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
@@ -75,7 +75,7 @@ fn new_detection_value(type_name: &'static str, value: String) -> StixValue {
 }
 
 /// Reads a rule in another language, such as YARA, as one value.
-fn extract_rule(indicator: &Value<'_>) -> Option<StixValue> {
+fn extract_non_stix_detection_rule(indicator: &Value<'_>) -> Option<StixValue> {
     let language = read_text(indicator, "pattern_type").unwrap_or_default();
     let rule_type = RULE_TYPES.into_iter().find(|known| *known == language)?;
     Some(new_detection_value(rule_type, read_text(indicator, "pattern")?.into_owned()))

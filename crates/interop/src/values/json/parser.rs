@@ -224,7 +224,7 @@ impl<'a> Parser<'a> {
             Some(b'-' | b'0'..=b'9') => self.skip_number().map(|()| Kind::Scalar)?,
             Some(_) => self.skip_literal().map(|()| Kind::Scalar)?,
         };
-        Ok(Value { raw: self.text_since(start), kind })
+        Ok(Value { raw: self.text_consumed_since_offset(start), kind })
     }
 
     /// Parses the JSON object at the current position, and returns its members in order. Refuses more than
@@ -281,7 +281,7 @@ impl<'a> Parser<'a> {
         let start = self.offset;
         let has_escape = self.skip_string()?;
         let key = if has_escape {
-            decode_string(self.text_since(start))
+            decode_string(self.text_consumed_since_offset(start))
         } else {
             self.text.get(start + 1..self.offset - 1).map(Cow::Borrowed)
         };
@@ -327,7 +327,7 @@ impl<'a> Parser<'a> {
     /// Validates the remaining members of the array that began at `start`, and keeps only its text.
     fn validate_rest_of_array(&mut self, start: usize, depth: usize) -> Result<LongArray<'a>, JsonError> {
         loop {
-            let inside = self.text_since(start);
+            let inside = self.text_consumed_since_offset(start);
             if self.consume_end_or_comma(b']')? {
                 return Ok(LongArray { inside, long_levels: self.long_levels - 1 });
             }
@@ -348,7 +348,7 @@ impl<'a> Parser<'a> {
         self.offset += 1;
         let mut has_escape = false;
         loop {
-            self.offset += count_plain_bytes(self.bytes.get(self.offset..).unwrap_or_default());
+            self.offset += count_leading_unescaped_string_bytes(self.bytes.get(self.offset..).unwrap_or_default());
             match self.peek() {
                 None => return Err(self.error_at_current_offset(JsonErrorKind::End)),
                 Some(b'"') => {
@@ -468,7 +468,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Tokens start and end at ASCII characters, so the range is always on character boundaries.
-    fn text_since(&self, start: usize) -> &'a str {
+    fn text_consumed_since_offset(&self, start: usize) -> &'a str {
         self.text.get(start..self.offset).unwrap_or_default()
     }
 
@@ -489,7 +489,7 @@ fn record_key_if_new<'a>(key: &Key<'a>, members: &[(Key<'a>, Value<'a>)], later_
 }
 
 /// The number of bytes before the first quote, backslash or control character. Tests eight at a time.
-fn count_plain_bytes(text: &[u8]) -> usize {
+fn count_leading_unescaped_string_bytes(text: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     // Sets the high bit of the first byte below `limit`. Later bytes may be flagged wrongly.
     let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
@@ -519,7 +519,7 @@ mod tests {
             let mut text = [b'a'; 20];
             text[at] = byte;
             let expected = if matches!(byte, b'"' | b'\\' | 0..=0x1f) { at } else { text.len() };
-            assert_eq!(count_plain_bytes(&text), expected, "{at}, {byte}");
+            assert_eq!(count_leading_unescaped_string_bytes(&text), expected, "{at}, {byte}");
         }
     }
 

@@ -53,7 +53,7 @@ impl UsageCondition {
             return Self::None;
         }
         // The publishing hub turns a retention class into a destroy-by time, and refuses one that it does not know.
-        if predicate == "retention" && parse_term(value).is_some() {
+        if predicate == "retention" && parse_usage_term(value).is_some() {
             return Self::None;
         }
         parse_condition(predicate, value)
@@ -81,9 +81,9 @@ pub(crate) fn format_condition_tags(marking: &Marking) -> Vec<String> {
 fn parse_condition(predicate: &str, value: &str) -> Option<HandlingRules> {
     let mut handling = HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
     match predicate {
-        "purpose" => handling.purposes = parse_term(value)?,
-        "lawful-basis" => handling.lawful_bases = parse_term(value)?,
-        "licence" | "license" => handling.licences = parse_term(value)?,
+        "purpose" => handling.purposes = parse_usage_term(value)?,
+        "lawful-basis" => handling.lawful_bases = parse_usage_term(value)?,
+        "licence" | "license" => handling.licences = parse_usage_term(value)?,
         "not-before" => handling.not_before = Some(parse_time(value)?),
         "destroy-by" => handling.destroy_by = Some(parse_time(value)?),
         "releasable-to" => handling.releasable_to = Some(parse_list(value, parse_country)?),
@@ -95,7 +95,7 @@ fn parse_condition(predicate: &str, value: &str) -> Option<HandlingRules> {
     Some(handling)
 }
 
-fn parse_term(value: &str) -> Option<BTreeSet<String>> {
+fn parse_usage_term(value: &str) -> Option<BTreeSet<String>> {
     let is_valid = (1..=MARKING_TEXT_BYTES_MAX).contains(&value.len()) && !value.contains(char::is_control);
     is_valid.then(|| [value.to_owned()].into())
 }

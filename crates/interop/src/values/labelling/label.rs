@@ -40,13 +40,15 @@ impl<'t> Label<'t> {
             Some(("iep2-policy", _)) => name.strip_prefix("iep2-policy:").and_then(parse_iep_term),
             _ => None,
         };
-        known.unwrap_or_else(|| Self::classify_other_tag(name))
+        known.unwrap_or_else(|| Self::classify_nonstandard_label_tag(name))
     }
 
     /// Parses free text. It is a label only if it contains nothing else; prose that names a TLP level is held.
     pub(crate) fn from_text(text: &'t str) -> Self {
         match Self::from_tag(text) {
-            Self::Other if contains_tlp_with_colour(&fold_to_skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
+            Self::Other if contains_tlp_with_colour(&normalise_confusable_characters(text)) => {
+                Self::Held(HeldReason::UnknownLabel)
+            }
             label => label,
         }
     }
@@ -65,7 +67,8 @@ impl<'t> Label<'t> {
     /// share the data more widely than its author meant.
     pub(crate) fn find_mentioned_restrictions(text: &str) -> Vec<Self> {
         // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
-        let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(fold_to_skeleton).collect();
+        let words: Vec<String> =
+            text.split(|c: char| !c.is_alphanumeric()).map(normalise_confusable_characters).collect();
         let joined = words.concat();
 
         // `tlp:ex:chr` is the Chatham House Rule: the source must not be named.
@@ -75,7 +78,7 @@ impl<'t> Label<'t> {
         }
 
         // Take the strictest level named. A `tlp:` with nothing readable after it holds the element for review.
-        if let Some(level) = Self::find_strictest_level(&words, &joined) {
+        if let Some(level) = Self::derive_labels_from_strictest_colour(&words, &joined) {
             labels.extend(level);
         } else if labels.is_empty() && words.iter().any(|word| word == "tlp") && has_tlp_assignment(text) {
             labels.push(Self::Held(HeldReason::UnknownLabel));
@@ -97,7 +100,7 @@ impl<'t> Label<'t> {
     }
 
     /// Returns the labels that the strictest colour among folded `words` implies, or `None` if they name no colour.
-    fn find_strictest_level(words: &[String], joined: &str) -> Option<Vec<Self>> {
+    fn derive_labels_from_strictest_colour(words: &[String], joined: &str) -> Option<Vec<Self>> {
         let has_word = |word: &str| words.iter().any(|known| known == word);
 
         // A colour counts directly after `tlp`, or anywhere in a text that is about TLP.
@@ -117,7 +120,7 @@ impl<'t> Label<'t> {
     /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label, such as
     /// `tlp:rde` or `tlp:red` with a Cyrillic letter, still restricts what it is attached to. `Held` means that a
     /// person must review that element before it is shared, and `Other` that the tag is not a label.
-    fn classify_other_tag(name: &str) -> Self {
+    fn classify_nonstandard_label_tag(name: &str) -> Self {
         // These tags belong to a classification scheme, but say "not classified".
         if UNPROTECTED.iter().any(|tag| tag.eq_ignore_ascii_case(name)) {
             return Self::Other;
@@ -125,7 +128,7 @@ impl<'t> Label<'t> {
 
         // A reader would take a look-alike for the real label, so compare the skeleton: the name with look-alikes
         // mapped to ASCII.
-        let skeleton = fold_to_skeleton(name);
+        let skeleton = normalise_confusable_characters(name);
         if looks_like_label(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
             let is_mistyped = skeleton.starts_with("tlp:") && has_no_deceptive_characters(name);
             return Self::Held(if is_mistyped { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
@@ -150,7 +153,7 @@ impl<'t> Label<'t> {
 
 /// Whether a text has `tlp:` or `tlp=`, in any look-alike letters.
 fn has_tlp_assignment(text: &str) -> bool {
-    let folded = fold_to_skeleton(text);
+    let folded = normalise_confusable_characters(text);
     folded.contains("tlp:") || folded.contains("tlp=")
 }
 
@@ -206,7 +209,8 @@ fn contains_tlp_with_colour(skeleton: &str) -> bool {
 
 /// Detects a leading `TIP:RED`, where `I` imitates `l`. A colour must follow, because tags such as `TIP:vendor` exist.
 fn imitates_tlp_with_capital_i(name: &str) -> bool {
-    name.contains('I') && fold_to_skeleton(&name.replace('I', "l")).strip_prefix("tlp").is_some_and(begins_with_colour)
+    name.contains('I')
+        && normalise_confusable_characters(&name.replace('I', "l")).strip_prefix("tlp").is_some_and(begins_with_colour)
 }
 
 fn begins_with_colour(rest: &str) -> bool {
@@ -220,11 +224,11 @@ const COLOURS: [&str; 6] = ["red", "amber", "green", "clear", "white", "whlte"];
 /// Whether a value has no look-alike or invisible characters.
 fn has_no_deceptive_characters(value: &str) -> bool {
     let value = lowercase_and_remove_whitespace(value);
-    value.is_ascii() && fold_to_skeleton(&value) == value
+    value.is_ascii() && normalise_confusable_characters(&value) == value
 }
 
 /// Folds a name to how it looks: lower case, look-alikes replaced, white space and invisible characters removed.
-fn fold_to_skeleton(name: &str) -> String {
+fn normalise_confusable_characters(name: &str) -> String {
     name.chars().filter(|c| !is_invisible(*c)).map(fold_look_alike).flat_map(char::to_lowercase).collect()
 }
 

@@ -93,7 +93,7 @@ impl StatedHandling {
 
     /// Adds terms of use in the source's words.
     pub(crate) fn add_terms_of_use(&mut self, text: &str) {
-        let term = truncate_term(text);
+        let term = truncate_terms_of_use(text);
         let fits = self.terms.len() < TERMS_MAX || self.terms.contains(&term);
         self.terms.insert(if fits { term } else { FURTHER_TERMS.to_owned() });
     }
@@ -135,7 +135,7 @@ const TERMS_MAX: usize = 8;
 const FURTHER_TERMS: &str = "further terms in the document";
 
 /// Truncates text to a marking's limit, with an ellipsis.
-fn truncate_term(text: &str) -> String {
+fn truncate_terms_of_use(text: &str) -> String {
     const MARK: &str = "…";
     if text.len() <= MARKING_TEXT_BYTES_MAX {
         return text.to_owned();

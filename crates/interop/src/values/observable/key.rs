@@ -17,7 +17,7 @@ impl Observable {
     pub fn key(&self) -> String {
         let key = match self {
             Self::Address(address) => key_prefix_for_ip_family(*address, "ip") + &address_to_hex(*address),
-            Self::Network(network) => network_key(network),
+            Self::Network(network) => format_network_lookup_key(network),
             Self::Service(Host::Address(address), port) => format!("port:{}:{port}", address_to_hex(*address)),
             Self::Service(Host::Domain(name), port) => format!("port:{}:{port}", name.reverse_labels()),
             Self::Domain(name) => format!("{DOMAIN}{}", name.reverse_labels()),
@@ -36,7 +36,7 @@ impl Observable {
 
 pub(super) const DOMAIN: &str = "domain:";
 
-pub(super) fn network_key(network: &IpNet) -> String {
+pub(super) fn format_network_lookup_key(network: &IpNet) -> String {
     format!(
         "{}{}/{}",
         key_prefix_for_ip_family(network.addr(), "net"),

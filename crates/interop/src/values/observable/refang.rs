@@ -68,10 +68,9 @@ fn refang_partial_forms(text: &str) -> String {
     // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");
-    replace_matched_symbols(
-        text,
-        |rest| if is_escaped || !rest.starts_with('\\') { match_partial_form(rest) } else { None },
-    )
+    replace_matched_symbols(text, |rest| {
+        if is_escaped || !rest.starts_with('\\') { match_partially_defanged_symbol(rest) } else { None }
+    })
     .into_owned()
 }
 
@@ -102,8 +101,8 @@ fn replace_bracketed_symbols(text: &str) -> String {
 
         // Matching at the end of the output also handles nested forms, when their closing bracket arrives.
         let replacement = match c {
-            ']' | '}' => match_symbol_at_end(&out, &BRACKETED),
-            ')' if !position.has_path => match_symbol_at_end(&out, &ROUND),
+            ']' | '}' => match_trailing_defanged_symbol(&out, &BRACKETED),
+            ')' if !position.has_path => match_trailing_defanged_symbol(&out, &ROUND),
             _ => None,
         };
         if let Some((start, plain)) = replacement {
@@ -136,7 +135,7 @@ impl UrlPosition {
 }
 
 /// If the text ends with one of `forms`, returns its offset and replacement.
-fn match_symbol_at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static str)> {
+fn match_trailing_defanged_symbol(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static str)> {
     forms.iter().find_map(|(fanged, plain)| {
         let start = text.len().checked_sub(fanged.len())?;
         text.get(start..)?.eq_ignore_ascii_case(fanged).then_some((start, *plain))
@@ -144,11 +143,11 @@ fn match_symbol_at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(us
 }
 
 /// The plain form and length of a defanged symbol at the start of the text.
-pub(super) fn match_symbol_at_start(text: &str) -> Option<(&'static str, usize)> {
+pub(super) fn match_leading_defanged_symbol(text: &str) -> Option<(&'static str, usize)> {
     if !text.starts_with(SYMBOL_STARTS) {
         return None;
     }
-    match_bracketed_symbol(text).or_else(|| match_partial_form(text))
+    match_bracketed_symbol(text).or_else(|| match_partially_defanged_symbol(text))
 }
 
 /// A symbol in brackets, with the spaces around it.
@@ -170,7 +169,7 @@ fn match_bracketed_symbol(text: &str) -> Option<(&'static str, usize)> {
 }
 
 /// A dot with one bracket or escaped as in a regular expression, and the `[s]` of `hxxp[s]://`.
-fn match_partial_form(text: &str) -> Option<(&'static str, usize)> {
+fn match_partially_defanged_symbol(text: &str) -> Option<(&'static str, usize)> {
     if text.starts_with("[s]:") || text.starts_with("[s][:") {
         return Some(("s", "[s]".len()));
     }
@@ -208,7 +207,7 @@ pub(super) fn strip_invisible_and_trim(text: &str) -> String {
         return text.to_owned();
     }
     let joins = text.chars().any(|c| !(folds_to_ascii(c) || is_invisible(c) || c.is_control() || c.is_whitespace()));
-    let seen = text.chars().filter(|c| !is_format_control(*c) && (joins || !is_joiner(*c)));
+    let seen = text.chars().filter(|c| !is_format_control(*c) && (joins || !is_zero_width_join_control(*c)));
     let seen: String = seen.map(|c| if c.is_control() || c.is_whitespace() { ' ' } else { c }).collect();
     seen.trim().to_owned()
 }
@@ -218,7 +217,7 @@ fn folds_to_ascii(c: char) -> bool {
     c.is_ascii() || c == '\u{212a}'
 }
 
-pub(super) fn is_joiner(c: char) -> bool {
+pub(super) fn is_zero_width_join_control(c: char) -> bool {
     matches!(c, '\u{200c}' | '\u{200d}')
 }
 
@@ -229,7 +228,7 @@ pub(super) fn is_format_control(c: char) -> bool {
 }
 
 pub(crate) fn is_invisible(c: char) -> bool {
-    is_format_control(c) || is_joiner(c)
+    is_format_control(c) || is_zero_width_join_control(c)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use ipnet::IpNet;
 
 use super::index::{self, IndexKey};
-use super::key::{DOMAIN, list_key_prefixes_in_network, network_key};
+use super::key::{DOMAIN, format_network_lookup_key, list_key_prefixes_in_network};
 use super::unit::wrap_noncanonical_spelling_as_text;
 use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
@@ -125,5 +125,5 @@ fn parse_wildcard_domain(text: &str) -> Option<DomainName> {
 /// Keys of all networks that contain `network`, except /0.
 fn supernet_key_ranges(network: &IpNet) -> Vec<KeyRange> {
     let wider = (1..network.prefix_len()).filter_map(|length| IpNet::new(network.addr(), length).ok());
-    wider.map(|network| KeyRange::Exactly(network_key(&network.trunc()))).collect()
+    wider.map(|network| KeyRange::Exactly(format_network_lookup_key(&network.trunc()))).collect()
 }

@@ -132,10 +132,10 @@ impl<'t> Tokens<'t> {
     }
 
     /// Decodes an A-label or a defanged `://` at `start`, and returns it with its end offset.
-    fn scan_encoded_text(&self, start: usize) -> Option<(String, usize)> {
+    fn decode_punycode_or_defanged_separator(&self, start: usize) -> Option<(String, usize)> {
         let rest = self.text.get(start..)?;
         if rest.starts_with('[') {
-            let (plain, length) = refang::match_symbol_at_start(rest).filter(|(plain, _)| plain.len() > 1)?;
+            let (plain, length) = refang::match_leading_defanged_symbol(rest).filter(|(plain, _)| plain.len() > 1)?;
             return Some((plain.to_owned(), start + length));
         }
         rest.get(..PUNYCODE_PREFIX.len()).filter(|prefix| prefix.eq_ignore_ascii_case(PUNYCODE_PREFIX))?;
@@ -226,7 +226,7 @@ impl Iterator for Tokens<'_> {
             return self.tokenise_address(address, start..end);
         }
 
-        if let Some((decoded, end)) = self.scan_encoded_text(start) {
+        if let Some((decoded, end)) = self.decode_punycode_or_defanged_separator(start) {
             return self.tokenise_decoded(&decoded, start..end);
         }
         self.read_plain_token(first, first_end)
@@ -240,7 +240,9 @@ fn decode_first_character(text: &str) -> Option<(char, usize)> {
         // The usual case: no encoding begins with these.
         'a'..='z' | 'A'..='Z' | '0'..='9' => return Some((first, 1)),
         '%' => decode_leading_percent_escape(text),
-        _ => refang::match_symbol_at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
+        _ => {
+            refang::match_leading_defanged_symbol(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length)))
+        }
     };
     Some(decoded.unwrap_or((first, first.len_utf8())))
 }

@@ -91,11 +91,11 @@ pub(super) fn wrap_noncanonical_spelling_as_text(text: &str, value: &Observable)
 pub(crate) fn split_composite<'a>(type_name: &'a str, value: &'a str) -> Option<[(&'a str, &'a str); 2]> {
     let types = if type_name == "malware-sample" { "filename|md5" } else { type_name };
     let (first_type, second_type) = types.split_once('|')?;
-    let (first, second) = split_pair(MispSchema::type_named(first_type).kind, value)?;
+    let (first, second) = split_composite_value_at_pipe(MispSchema::type_named(first_type).kind, value)?;
     Some([(first_type, first), (second_type, second)])
 }
 
-fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
+fn split_composite_value_at_pipe(first: ValueKind, value: &str) -> Option<(&str, &str)> {
     // A file name may contain the separator, and so may the data of a registry value.
     if first == ValueKind::FileName { value.rsplit_once('|') } else { value.split_once('|') }
 }
@@ -103,7 +103,9 @@ fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
 /// The observables of a value, without their parts, such as the host of a URL.
 pub(crate) fn parse_typed_value(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
     let Some(second_kind) = second else { return vec![parse_as_kind(kind, value)] };
-    let Some((left, right)) = split_pair(kind, value) else { return vec![Observable::parse_possibly_composite(value)] };
+    let Some((left, right)) = split_composite_value_at_pipe(kind, value) else {
+        return vec![Observable::parse_possibly_composite(value)];
+    };
     vec![parse_as_kind(kind, left), parse_as_kind(second_kind, right), Observable::parse_possibly_composite(value)]
 }
 

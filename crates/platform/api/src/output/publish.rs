@@ -62,7 +62,7 @@ pub fn format_response_with_files(answer: &PublishResponse, files: &[FileOutcome
         let path = escape_untrusted(&file.path);
         let format = file.format.unwrap_or_default();
         out.push_str(&format!("{path}: read as {format}, {}\n", file.objects.join(", ")));
-        out.extend(file.layout.iter().map(format_layout));
+        out.extend(file.layout.iter().map(format_detected_file_layout));
     }
     for (file, error) in files.iter().filter_map(|file| Some((file, file.error.as_ref()?))) {
         out.push_str(&format!("{}: NOT PUBLISHED: {}\n", escape_untrusted(&file.path), escape_untrusted(error)));
@@ -74,7 +74,7 @@ pub fn format_response_with_files(answer: &PublishResponse, files: &[FileOutcome
     out + &answer.hold.as_ref().map(format_hold_notice).unwrap_or_default()
 }
 
-fn format_layout(layout: &ListLayout) -> String {
+fn format_detected_file_layout(layout: &ListLayout) -> String {
     let section = |title: &str, rows: Vec<(String, String)>| {
         let mut table = Table::new(4);
         rows.iter().for_each(|(name, fate)| table.add_row([name, fate]));
@@ -146,7 +146,7 @@ fn format_object_details(object: &PublishedObject) -> String {
     out.push_str(&quality::format_findings(&object.quality));
     if object.release.is_some() {
         out.push('\n');
-        out.push_str(&format_leaf_table(object));
+        out.push_str(&format_log_entry_table(object));
     }
     out
 }
@@ -162,7 +162,7 @@ fn format_warnings(object: &PublishedObject) -> String {
 /// Formats what each hub receives. Hubs that get the same result share one section.
 fn format_recipient_sections(object: &PublishedObject) -> String {
     let mut out = String::new();
-    for (_, hubs) in group_in_order(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
+    for (_, hubs) in group_in_order(object.hubs.iter().map(|hub| (build_hub_outcome_grouping_key(hub), hub))) {
         let Some(first) = hubs.first() else { continue };
         out.push('\n');
         out.push_str(&format_recipient_heading(&hubs, first.released.len(), object.units, first.carrier));
@@ -245,7 +245,7 @@ fn format_required_reviews_and_approvals(object: &PublishedObject) -> String {
 }
 
 /// Hubs are printed together if they get the same units in the same way, and the same rules withhold the rest.
-fn grouping_key(hub: &HubRelease) -> (Vec<usize>, Vec<(usize, &str)>, DeliveryMethod) {
+fn build_hub_outcome_grouping_key(hub: &HubRelease) -> (Vec<usize>, Vec<(usize, &str)>, DeliveryMethod) {
     let held = hub.held.iter().map(|held| (held.unit.position, held.rule.as_str()));
     (hub.released.iter().map(|unit| unit.position).collect(), held.collect(), hub.carrier)
 }
@@ -297,7 +297,7 @@ pub fn normalise_tlp_label(tlp: &str) -> String {
     format!("TLP:{}", word.to_uppercase())
 }
 
-fn format_leaf_table(object: &PublishedObject) -> String {
+fn format_log_entry_table(object: &PublishedObject) -> String {
     let mut table = Table::with_heading(2, &["leaf", "state", "units", "size", "recipients"]);
     for view in &object.views {
         let direct = if view.direct { " (direct)" } else { "" };
@@ -335,11 +335,11 @@ pub fn exit_code(answer: &PublishResponse) -> ExitCode {
     if !is_unchanged && answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
         return ExitCode::NothingReleased;
     }
-    progress_exit_code(answer)
+    choose_pending_or_ok_code(answer)
 }
 
 /// The exit code that says whether any part of a publish is still delayed or unsigned.
-pub fn progress_exit_code(answer: &PublishResponse) -> ExitCode {
+pub fn choose_pending_or_ok_code(answer: &PublishResponse) -> ExitCode {
     if answer.hold.is_some() {
         return ExitCode::Pending;
     }

@@ -26,7 +26,7 @@ pub fn format_connector_list<T>(connectors: &[T], text: impl Fn(&T) -> String, w
 }
 
 /// The rows `error` and `hint` of a connector's status.
-pub fn problem_rows(problem: Option<&Problem>) -> Vec<(&'static str, String)> {
+pub fn build_error_and_hint_rows(problem: Option<&Problem>) -> Vec<(&'static str, String)> {
     let Some(Problem { message, hint }) = problem else { return Vec::new() };
     let errors = message.lines().map(|line| ("error", line.to_owned()));
     errors.chain(hint.iter().map(|hint| ("hint", hint.clone()))).collect()

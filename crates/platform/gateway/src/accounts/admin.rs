@@ -69,7 +69,7 @@ impl AccountAdmin {
                 // The account starts with one API key: `key` is the secret for the user, and `entry` is what we
                 // store. Officers, who sign the consortium's member list, may have longer-lived keys.
                 let officer = kind == AccountKind::Officer;
-                let expires = compute_expiry(now, days, key_days_max(officer))?;
+                let expires = compute_expiry(now, days, max_key_lifetime_days(officer))?;
                 let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
                 let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
 
@@ -145,7 +145,7 @@ impl AccountAdmin {
     ) -> Result<(Account, ApiKey)> {
         let id = parse_account_id(account)?;
         let officer = self.accounts.snapshot().get(&id).is_some_and(|account| account.officer);
-        let expires = compute_expiry(now, days, key_days_max(officer))?;
+        let expires = compute_expiry(now, days, max_key_lifetime_days(officer))?;
         let (key, entry) = generate_key(now, expires, scope)?;
 
         let changed =
@@ -263,7 +263,7 @@ pub(super) fn compute_key_expiry(now: UnixSeconds, days: u64) -> Result<UnixSeco
     compute_expiry(now, days, KEY_DAYS_MAX)
 }
 
-const fn key_days_max(is_officer: bool) -> u64 {
+const fn max_key_lifetime_days(is_officer: bool) -> u64 {
     if is_officer { OFFICER_KEY_DAYS_MAX } else { KEY_DAYS_MAX }
 }
 

@@ -92,7 +92,7 @@ fn apply_asset_change(
         AssetChange::Replace => given.into_iter().collect(),
         AssetChange::Remove => {
             // Fail on an asset that is not registered, so that a typing error does not pass for a removal.
-            check_registered(old, &given)?;
+            check_assets_are_registered(old, &given)?;
             existing.filter(|asset| !given.contains(asset)).collect()
         }
     };
@@ -107,7 +107,7 @@ fn apply_asset_change(
 }
 
 /// Fails unless all `given` assets are among the `registered` ones.
-fn check_registered(registered: Option<&Assets>, given: &BTreeSet<Asset>) -> Result<(), AccountError> {
+fn check_assets_are_registered(registered: Option<&Assets>, given: &BTreeSet<Asset>) -> Result<(), AccountError> {
     let is_registered = |asset: &Asset| registered.is_some_and(|assets| assets.has(asset));
     let Some(unknown) = given.iter().find(|asset| !is_registered(asset)) else { return Ok(()) };
 

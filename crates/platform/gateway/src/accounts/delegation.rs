@@ -31,7 +31,7 @@ impl AccountAdmin {
     }
 
     /// The accounts as an auditor sees them: no names or addresses of persons, and no sharing groups.
-    pub(crate) fn list_pseudonymised(&self, page: AccountPage) -> AccountList {
+    pub(crate) fn list_pseudonymised_accounts(&self, page: AccountPage) -> AccountList {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
         paginate(accounts.all().collect(), page, |account| AccountSummary {
@@ -94,14 +94,14 @@ impl AccountAdmin {
 
     /// Lets an organisation's administrator replace the API key of the colleague with account `id`, for example
     /// after it was lost or leaked. Returns the account with its new key.
-    pub(crate) fn rekey_colleague(
+    pub(crate) fn rotate_colleague_api_key(
         &self,
         administrator: &Account,
         id: &str,
         request: &KeyRequest,
     ) -> Result<AccountList> {
         let colleague = find_colleague(&self.accounts, administrator, id)?;
-        check_may_rekey(administrator, &colleague)?;
+        check_may_rotate_api_key(administrator, &colleague)?;
 
         // Store the new key's digest. The old keys stay valid for a grace period, unless `at_once` is set.
         let now = self.hub.now();
@@ -138,7 +138,7 @@ impl AccountAdmin {
 }
 
 /// Fails unless `administrator` may give `colleague` a new key.
-fn check_may_rekey(administrator: &Account, colleague: &Account) -> Result<()> {
+fn check_may_rotate_api_key(administrator: &Account, colleague: &Account) -> Result<()> {
     // The administrator learns the new key, so it must not give them rights that they lack.
     if !colleague.has_no_more_rights_than(administrator) || !colleague.is_enabled() {
         return Err(AccountError::invalid(

@@ -158,7 +158,7 @@ impl AccountFiles {
             }
             _ => codec::decode(bytes, FILE_BYTES_MAX),
         };
-        records.map_err(|_| self.damaged_error(name))
+        records.map_err(|_| self.damaged_file_error(name))
     }
 
     fn apply_records(
@@ -169,14 +169,16 @@ impl AccountFiles {
     ) -> Result<Arc<AccountIndex>, DataDirError> {
         for (organisation, lists) in records.assets {
             let entries = lists.entries().map(|(kind, _, text)| Asset::from_canonical(kind, text.to_owned()));
-            index
-                .set_assets(organisation, entries.collect::<Option<Assets>>().ok_or_else(|| self.damaged_error(name))?);
+            index.set_assets(
+                organisation,
+                entries.collect::<Option<Assets>>().ok_or_else(|| self.damaged_file_error(name))?,
+            );
         }
         records.accounts.into_iter().for_each(|account| index.insert(account));
         Ok(index.into_snapshot())
     }
 
-    fn damaged_error(&self, name: &str) -> DataDirError {
+    fn damaged_file_error(&self, name: &str) -> DataDirError {
         DataDirError::Damaged { path: self.folder.path(name), what: "accounts" }
     }
 }

@@ -16,10 +16,10 @@ use super::unread_responses_error;
 use crate::accounts::{Account, Organisation};
 use crate::caller::Caller;
 use crate::error::HttpError;
-use crate::limits::{RateLimit, ResponseLimit, client_prefix, quota};
+use crate::limits::{RateLimit, ResponseLimit, build_rate_quota, client_prefix};
 
 /// Rate limit per address. It is generous, because a mirror fetches several files for each document.
-const REQUESTS: Quota = quota(100, 2_000);
+const REQUESTS: Quota = build_rate_quota(100, 2_000);
 /// Maximum number of concurrent anonymous requests. The remaining read capacity is reserved for accounts.
 const CONCURRENT_REQUESTS: usize = 2;
 
@@ -44,7 +44,7 @@ impl AnonymousLimits {
 }
 
 /// Middleware that limits the rate, concurrency and unread responses of callers without an account.
-pub(crate) async fn limit_anonymous(
+pub(crate) async fn limit_anonymous_requests(
     State(limits): State<Arc<AnonymousLimits>>,
     request: Request,
     next: Next,

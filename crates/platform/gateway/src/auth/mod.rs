@@ -26,19 +26,19 @@ use crate::base_url::BaseUrl;
 use crate::caller::Caller;
 use crate::error::{ErrorFormats, HttpError};
 use crate::hub_info::HubInfo;
-use crate::limits::{KeyedSemaphore, RateLimit, ResponseLimit, client_prefix, quota};
+use crate::limits::{KeyedSemaphore, RateLimit, ResponseLimit, build_rate_quota, client_prefix};
 use crate::oidc::{TokenError, TokenVerifier};
 use crate::openapi::ALTERNATE_KEY_HEADER;
 
-pub(crate) use anonymous::{AnonymousLimits, limit_anonymous};
+pub(crate) use anonymous::{AnonymousLimits, limit_anonymous_requests};
 pub use scopes::RouteScopes;
 
 /// Names a request in its response and in the log.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Rate limit per account. It is generous, because a pulling server makes one request per object.
-const REQUESTS: Quota = quota(200, 2_000);
+const REQUESTS: Quota = build_rate_quota(200, 2_000);
 /// Rate limit for failed authentications per address.
-const FAILURES: Quota = quota(1, 30);
+const FAILURES: Quota = build_rate_quota(1, 30);
 /// Maximum number of concurrent requests per account, which leaves one read slot for other accounts.
 const CONCURRENT_REQUESTS: usize = READERS_MAX - 1;
 /// Path prefixes that firewalls and sensors poll. Some clients send their password only after a challenge.
@@ -255,12 +255,13 @@ pub(crate) async fn authenticate_serve_and_log(
     let path = request.uri().path().to_owned();
 
     let (account, mut response) = match auth.authenticate_and_authorise(&info).await {
-        Ok((account, scope)) => {
-            (account.id.to_string(), run_as_account(&auth, account, scope, &path, request, next).await)
-        }
+        Ok((account, scope)) => (
+            account.id.to_string(),
+            run_handler_within_account_limits(&auth, account, scope, &path, request, next).await,
+        ),
         Err(error) => {
             let error = add_challenge_and_base_url(error, &request, &path);
-            ("-".to_owned(), with_connection_close(auth.errors.render(&error, &path)).await)
+            ("-".to_owned(), add_connection_close_header(auth.errors.render(&error, &path)).await)
         }
     };
 
@@ -269,7 +270,7 @@ pub(crate) async fn authenticate_serve_and_log(
 }
 
 /// Runs the handler of an authorised request, within the account's limits.
-async fn run_as_account(
+async fn run_handler_within_account_limits(
     auth: &Authenticator,
     account: Arc<Account>,
     scope: KeyScope,
@@ -291,7 +292,7 @@ async fn run_as_account(
 /// Completes a rejection with what the client needs to authenticate.
 fn add_challenge_and_base_url(error: HttpError, request: &Request, path: &str) -> HttpError {
     // Some firewalls send their password only after a Basic challenge.
-    let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), path);
+    let is_challenged = error.is_unauthenticated() && needs_basic_auth_challenge(request.headers(), path);
     let error = if is_challenged { HttpError::basic_challenge() } else { error };
     error.with_base_url(BaseUrl::resolve(request.extensions(), request.uri(), request.headers()))
 }
@@ -314,7 +315,7 @@ fn log_and_add_request_id(info: RequestInfo, account: &str, started: Instant, re
     response.headers_mut().extend(HeaderValue::from_str(&id).ok().map(|id| (REQUEST_ID, id)));
 }
 
-fn needs_challenge(headers: &HeaderMap, path: &str) -> bool {
+fn needs_basic_auth_challenge(headers: &HeaderMap, path: &str) -> bool {
     let has_credentials = headers.contains_key(header::AUTHORIZATION) || headers.contains_key(ALTERNATE_KEY_HEADER);
     !has_credentials && CHALLENGED_PATHS.iter().any(|prefix| path.starts_with(prefix))
 }
@@ -327,7 +328,7 @@ fn unread_responses_error() -> HttpError {
 }
 
 /// Only authenticated callers may keep a connection open.
-pub(crate) async fn with_connection_close(mut response: Response) -> Response {
+pub(crate) async fn add_connection_close_header(mut response: Response) -> Response {
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }

@@ -22,7 +22,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 type SharedBody = Arc<Mutex<stream::Fuse<BodyDataStream>>>;
 
 /// Discards what the route has not read of the body, before the response is sent.
-pub async fn drain_body(request: Request, next: Next) -> Response {
+pub async fn drain_unread_request_body(request: Request, next: Next) -> Response {
     if request.body().is_end_stream() {
         return next.run(request).await;
     }
@@ -33,18 +33,18 @@ pub async fn drain_body(request: Request, next: Next) -> Response {
     // The route reads through a shared handle, so that the rest of the body is still here when it returns.
     let (parts, body) = request.into_parts();
     let shared_body = Arc::new(Mutex::new(body.into_data_stream().fuse()));
-    let route_body = build_route_body(shared_body.clone(), is_sending.clone());
+    let route_body = build_read_tracking_body(shared_body.clone(), is_sending.clone());
     let response = next.run(Request::from_parts(parts, route_body)).await;
 
     if is_sending.load(Ordering::Relaxed) {
         // A client that sends for longer loses the connection.
-        timeout(DRAIN_TIMEOUT, discard_rest(&shared_body)).await.ok();
+        timeout(DRAIN_TIMEOUT, discard_remaining_body(&shared_body)).await.ok();
     }
     response
 }
 
 /// Returns a body that reads from `shared_body`, and sets `is_sending` once it is read.
-fn build_route_body(shared_body: SharedBody, is_sending: Arc<AtomicBool>) -> Body {
+fn build_read_tracking_body(shared_body: SharedBody, is_sending: Arc<AtomicBool>) -> Body {
     let chunks = stream::unfold((shared_body, is_sending), async |(shared_body, is_sending)| {
         is_sending.store(true, Ordering::Relaxed);
         let chunk = shared_body.lock().await.next().await?;
@@ -54,7 +54,7 @@ fn build_route_body(shared_body: SharedBody, is_sending: Arc<AtomicBool>) -> Bod
 }
 
 /// Reads and drops chunks until the body ends, fails or stalls.
-async fn discard_rest(shared_body: &SharedBody) {
+async fn discard_remaining_body(shared_body: &SharedBody) {
     let mut body = shared_body.lock().await;
     while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, body.next()).await {}
 }

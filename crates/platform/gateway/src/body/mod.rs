@@ -8,7 +8,7 @@ mod throughput;
 
 pub use buffer::BoundedBuffer;
 pub use chunks::{CHUNK_BYTES, Chunk, LazyBodyMarker, StreamingBodyMarker, body_from_chunks};
-pub use drain::drain_body;
+pub use drain::drain_unread_request_body;
 pub use read::read_body;
 pub use throughput::MinThroughput;
 

@@ -13,7 +13,7 @@ use cresset_policy::ClientKind;
 
 use super::writer::WriterClient;
 use crate::accounts::KeyScope;
-use crate::auth::{RouteScopes, with_connection_close};
+use crate::auth::{RouteScopes, add_connection_close_header};
 use crate::body::{StreamingBodyMarker, read_body};
 use crate::error::{ErrorFormats, HttpError};
 use crate::feature::HubFeature;
@@ -55,19 +55,24 @@ pub fn add_write_forwarding_layer(
     writer: WriterClient,
 ) -> Router {
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
-    routes.layer(from_fn_with_state(Arc::new(ForwardingState { view, writer, scopes, errors }), route_request))
+    routes
+        .layer(from_fn_with_state(Arc::new(ForwardingState { view, writer, scopes, errors }), serve_locally_or_forward))
 }
 
 /// Passes every request to the writer.
 pub fn build_forwarding_router(writer: WriterClient) -> Router {
     async fn forward(State(writer): State<Arc<WriterClient>>, request: Request) -> Response {
         let path = request.uri().path().to_owned();
-        render_result(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
+        unwrap_response_or_render_error(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
     }
     Router::new().fallback(forward).with_state(Arc::new(writer))
 }
 
-async fn route_request(State(routing): State<Arc<ForwardingState>>, request: Request, next: Next) -> Response {
+async fn serve_locally_or_forward(
+    State(routing): State<Arc<ForwardingState>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
         _ if path.starts_with(ATTACHMENTS) => routing.forward_write_and_catch_up(request).await,
@@ -77,7 +82,7 @@ async fn route_request(State(routing): State<Arc<ForwardingState>>, request: Req
         }
         Some(_) => routing.forward_write_and_catch_up(request).await,
     };
-    render_result(response, &routing.errors, &path).await
+    unwrap_response_or_render_error(response, &routing.errors, &path).await
 }
 
 impl ForwardingState {
@@ -147,11 +152,15 @@ impl ForwardingState {
     }
 }
 
-async fn render_result(response: Result<Response, HttpError>, errors: &ErrorFormats, path: &str) -> Response {
+async fn unwrap_response_or_render_error(
+    response: Result<Response, HttpError>,
+    errors: &ErrorFormats,
+    path: &str,
+) -> Response {
     match response {
         Ok(response) => response,
         Err(error) => {
-            let mut response = with_connection_close(errors.render(&error, path)).await;
+            let mut response = add_connection_close_header(errors.render(&error, path)).await;
             if response.status().is_server_error() {
                 response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER);
             }

@@ -11,7 +11,7 @@ const KEYS_MAX: usize = 65_536;
 pub(crate) struct RateLimit<K: Hash + Eq + Clone>(DefaultKeyedRateLimiter<K>);
 
 /// A sustained rate with a burst size. Use only in constants, where a zero argument is a compile error.
-pub(crate) const fn quota(per_second: u32, burst: u32) -> Quota {
+pub(crate) const fn build_rate_quota(per_second: u32, burst: u32) -> Quota {
     let per_second = NonZeroU32::new(per_second).expect("a rate is above zero");
     Quota::per_second(per_second).allow_burst(NonZeroU32::new(burst).expect("a burst is above zero"))
 }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn each_key_has_its_own_burst() {
-        let limit = RateLimit::new(quota(1, 3));
+        let limit = RateLimit::new(build_rate_quota(1, 3));
         assert_eq!([0; 4].map(|_| limit.try_acquire(&"a")), [true, true, true, false]);
         assert!(limit.try_acquire(&"b"));
     }

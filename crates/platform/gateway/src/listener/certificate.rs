@@ -39,7 +39,7 @@ impl ServerTlsIdentity {
         domain: &str,
         now: UnixSeconds,
     ) -> Result<Self, ListenerError> {
-        let client_copy = self_signed_path(folder.directory());
+        let client_copy = self_signed_certificate_path(folder.directory());
 
         // The certificate is written last: if it exists, so does the key.
         let key = match (folder.has_file(CERTIFICATE)?, folder.read_and_migrate_secret(KEY, PEM_BYTES_MAX)?) {
@@ -105,7 +105,7 @@ fn write_certificate_if_absent(path: &Path, certificate: &[u8]) -> Result<(), Li
 }
 
 /// The path of the self-signed certificate; clients need a copy.
-pub fn self_signed_path(directory: &Path) -> PathBuf {
+pub fn self_signed_certificate_path(directory: &Path) -> PathBuf {
     directory.join(CERTIFICATE)
 }
 
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_copy_replaces_no_other_certificate() {
         let directory = tempfile::tempdir().unwrap();
-        let path = self_signed_path(directory.path());
+        let path = self_signed_certificate_path(directory.path());
         write_certificate_if_absent(&path, b"first").unwrap();
         write_certificate_if_absent(&path, b"second").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"first");

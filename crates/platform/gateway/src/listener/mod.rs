@@ -29,7 +29,7 @@ use self::reverse_proxy::ReverseProxy;
 use crate::config::{GatewayConfig, TlsVersion};
 use crate::limits::{ConnectionLimit, TrustedProxies};
 
-pub use certificate::{read_pem_certificates, self_signed_path};
+pub use certificate::{read_pem_certificates, self_signed_certificate_path};
 pub use error::ListenerError;
 pub(crate) use renewal::ANNOUNCED_CERTIFICATE;
 pub use renewal::ServerCertificate;

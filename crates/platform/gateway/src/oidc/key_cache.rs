@@ -100,7 +100,7 @@ impl KeyCache {
     }
 
     #[cfg(test)]
-    pub(super) fn advance(&self, span: Duration) {
+    pub(super) fn backdate_refresh_times(&self, span: Duration) {
         let mut refresh = self.refresh.try_lock().unwrap();
         let JwksRefreshTimes { last_success: done, last_attempt: tried } = *refresh;
         *refresh = JwksRefreshTimes {

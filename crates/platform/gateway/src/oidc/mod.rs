@@ -78,7 +78,7 @@ impl TokenVerifier {
         let claims =
             self.verify_and_decode_claims(token, &self.settings.issuer).await.map_err(|error| error.to_string())?;
 
-        if !self.is_for_sign_in(&claims, nonce) {
+        if !self.matches_client_and_nonce(&claims, nonce) {
             return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
 
@@ -94,7 +94,7 @@ impl TokenVerifier {
     }
 
     /// Whether a token was issued to this hub, for the sign-in with `nonce` (OpenID Connect Core 1.0 section 3.1.3.7).
-    fn is_for_sign_in(&self, claims: &Map<String, Value>, nonce: &str) -> bool {
+    fn matches_client_and_nonce(&self, claims: &Map<String, Value>, nonce: &str) -> bool {
         let is_for_this_hub =
             claims.get("azp").is_none_or(|party| party.as_str() == Some(self.settings.audience.as_str()));
         is_for_this_hub && claims.get("nonce").and_then(Value::as_str) == Some(nonce)
@@ -128,7 +128,7 @@ impl TokenVerifier {
             claim != "sub"
                 && claims.get(name).and_then(Value::as_str).is_some_and(|text| text.eq_ignore_ascii_case(subject))
         };
-        let is_unverified = |flag: &str| claims.get(flag).is_some_and(|value| !is_true(value));
+        let is_unverified = |flag: &str| claims.get(flag).is_some_and(|value| !is_truthy_claim(value));
         match VERIFIED_FLAGS.into_iter().find(|(name, flag)| is_copy_of(name) && is_unverified(flag)) {
             Some((_, flag)) => Err(TokenError::Unverified(flag)),
             None => Ok(subject.to_owned()),
@@ -183,7 +183,7 @@ fn add_missing_claims(claims: &mut Map<String, Value>, other: &Map<String, Value
 }
 
 /// Some providers write a Boolean claim as text or as a number.
-fn is_true(value: &Value) -> bool {
+fn is_truthy_claim(value: &Value) -> bool {
     match value {
         Value::String(text) => text.eq_ignore_ascii_case("true") || text == "1",
         other => other.as_bool() == Some(true) || other.as_u64() == Some(1),

@@ -101,24 +101,28 @@ fn is_redirect(status: StatusCode) -> bool {
 impl OutboundClient {
     /// Validates the URL and the settings. Nothing is sent yet.
     pub fn new(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
-        Self::with_schemes(address, egress, &["https"])
+        Self::new_with_allowed_schemes(address, egress, &["https"])
     }
 
     /// As [`OutboundClient::new`], but the URL may be plain HTTP. Only for requests that hold no secret and whose responses the caller verifies by
     /// their signature: most time-stamp authorities offer nothing else.
     pub fn new_allowing_plain_http(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
-        Self::with_schemes(address, egress, &["https", "http"])
+        Self::new_with_allowed_schemes(address, egress, &["https", "http"])
     }
 
     /// As [`OutboundClient::new`], but the URL may be plain HTTP if the server is on this machine and no proxy is in between.
-    pub fn with_plain_loopback(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
+    pub fn new_allowing_loopback_http(address: &str, egress: &EgressSettings) -> Result<Self, OutboundError> {
         let is_local = Url::parse(address).is_ok_and(|url| url.host_str().is_some_and(is_loopback));
         let schemes: &[&str] = if is_local && egress.proxy.is_none() { &["https", "http"] } else { &["https"] };
-        Self::with_schemes(address, egress, schemes)
+        Self::new_with_allowed_schemes(address, egress, schemes)
     }
 
     /// Creates a client that can reach only the server at `address`, and only if the allow list permits it.
-    fn with_schemes(address: &str, egress: &EgressSettings, schemes: &[&str]) -> Result<Self, OutboundError> {
+    fn new_with_allowed_schemes(
+        address: &str,
+        egress: &EgressSettings,
+        schemes: &[&str],
+    ) -> Result<Self, OutboundError> {
         let base = parse_base_url(address, schemes)?;
 
         let allow_list = Arc::new(egress.allow_list.clone());
@@ -175,7 +179,7 @@ impl OutboundClient {
         request: RequestBuilder,
         bytes_max: usize,
     ) -> Result<OutboundResponse, OutboundError> {
-        let response = self.send_request(request).await?;
+        let response = self.check_host_and_send(request).await?;
         let status = response.status();
         let headers = response.headers().clone();
         if is_redirect(status) {
@@ -208,11 +212,11 @@ impl OutboundClient {
 
     /// Sends a request and returns the status and headers, also of a redirect. The body is not read, so it may be cut off.
     pub async fn send_ignoring_body(&self, request: RequestBuilder) -> Result<OutboundResponse, OutboundError> {
-        let response = self.send_request(request).await?;
+        let response = self.check_host_and_send(request).await?;
         Ok(OutboundResponse { status: response.status(), headers: response.headers().clone(), body: Vec::new() })
     }
 
-    async fn send_request(&self, request: RequestBuilder) -> Result<reqwest::Response, OutboundError> {
+    async fn check_host_and_send(&self, request: RequestBuilder) -> Result<reqwest::Response, OutboundError> {
         if self.is_proxied {
             // The proxy resolves names itself, so check beforehand what can be checked here.
             self.allow_list.check_resolved_host(&self.base).await?;

@@ -18,7 +18,8 @@ impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from
     /// [`AllowList::resolve_allowed_addresses`](super::AllowList::resolve_allowed_addresses).
     pub fn load_tls_config(&self) -> Result<ClientConfig, OutboundError> {
-        let builder = client_config_builder(load_verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
+        let builder =
+            client_config_builder(load_server_certificate_verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
         let (certificate, key) = match (&self.certificate, &self.key) {
             (None, None) => return Ok(builder.with_no_client_auth()),
             (Some(certificate), Some(key)) => (certificate, key),
@@ -37,7 +38,7 @@ impl EgressSettings {
         let name = ServerName::try_from(host).map_err(|_| OutboundError::Host(host.to_owned()))?;
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
         let (own, others) = chain.split_first().ok_or(OutboundError::Untrusted(Error::NoCertificatesPresented))?;
-        let verifier = load_verifier(self.ca.as_deref(), false)?;
+        let verifier = load_server_certificate_verifier(self.ca.as_deref(), false)?;
         let verified = verifier.verify_server_cert(own, others, &name, &[], UnixTime::now());
         verified.map(drop).map_err(OutboundError::Untrusted)
     }
@@ -58,7 +59,7 @@ fn client_config_builder(verifier: PinningVerifier) -> Result<ConfigBuilder<Clie
     Ok(config.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
-fn load_verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
+fn load_server_certificate_verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
     let system = system_ca_bundle_path();
     let path = ca.or(system).ok_or(OutboundError::NoAuthorities)?;
     let unusable = || OutboundError::Authority(path.to_owned());

@@ -16,11 +16,11 @@ use crate::accounts::{
 };
 use crate::caller::Caller;
 use crate::error::HttpError;
-use crate::limits::quota;
+use crate::limits::build_rate_quota;
 
 /// Burst size for account changes per organisation. The sustained rate is one per second.
 pub const ACCOUNT_CHANGES_BURST: u32 = 60;
-pub(super) const CHANGES: Quota = quota(1, ACCOUNT_CHANGES_BURST);
+pub(super) const CHANGES: Quota = build_rate_quota(1, ACCOUNT_CHANGES_BURST);
 
 /// The accounts of the caller's organisation; for auditors all accounts, without names of persons.
 #[utoipa::path(
@@ -34,7 +34,7 @@ pub(super) async fn list(
 ) -> Result<Json<AccountList>, HttpError> {
     let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     if caller.kind == ClientKind::Auditor {
-        return Ok(Json(state.admin.list_pseudonymised(page)));
+        return Ok(Json(state.admin.list_pseudonymised_accounts(page)));
     }
     check_administrator(&caller)?;
     Ok(Json(state.admin.list_colleagues(&caller, page)))
@@ -76,7 +76,8 @@ pub(super) async fn rotate_key(
     request: Result<Json<KeyRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
     let request = json_body_or_bad_request(request)?;
-    apply_account_change(state, caller, move |admin, caller| admin.rekey_colleague(caller, &account, &request)).await
+    apply_account_change(state, caller, move |admin, caller| admin.rotate_colleague_api_key(caller, &account, &request))
+        .await
 }
 
 /// Disables an account of the caller's organisation.

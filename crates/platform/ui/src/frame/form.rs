@@ -172,7 +172,7 @@ impl<S: Sync> FromRequest<S> for Form {
             None => Self { fields: FormFields::decode(&body), files: Vec::new() },
         };
 
-        if !viewer.session.verify_derived(FORM_TOKEN, form.fields.raw("token")) {
+        if !viewer.session.verify_derived_value(FORM_TOKEN, form.fields.raw("token")) {
             return Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
                 .with_hint("Go back, copy what you typed, and reload the page."));
         }
@@ -184,7 +184,7 @@ impl Form {
     /// Parses a `multipart/form-data` body into text fields and files; `None` if it is malformed or exceeds a
     /// limit.
     async fn from_multipart(content_type: &str, body: Bytes) -> Option<Self> {
-        let mut parts = open_multipart(content_type, body).await?;
+        let mut parts = create_multipart_parser(content_type, body).await?;
 
         let mut form = Self { fields: FormFields::default(), files: Vec::new() };
         // One extra iteration is needed to detect the end of the body.
@@ -207,7 +207,7 @@ impl Form {
 }
 
 /// Creates a parser for a multipart body; `None` if the boundary in `content_type` is missing or too long.
-async fn open_multipart(content_type: &str, body: Bytes) -> Option<Multipart> {
+async fn create_multipart_parser(content_type: &str, body: Bytes) -> Option<Multipart> {
     let (_, boundary) = content_type.split_once("boundary=")?;
     if boundary.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
         return None;

@@ -44,7 +44,7 @@ struct ErrorPage<'a> {
 }
 
 /// Mounts `pages` behind the session guard, and `public` and the static files outside it. Every response gets the security headers.
-pub fn build_guarded_router(site: &Arc<ConsoleSite>, pages: Router, public: Router) -> Router {
+pub fn build_session_protected_router(site: &Arc<ConsoleSite>, pages: Router, public: Router) -> Router {
     pages
         .route("/signout", post(sign_out))
         .fallback(async || PageError::not_found())

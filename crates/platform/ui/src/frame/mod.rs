@@ -14,7 +14,7 @@ mod viewer;
 
 pub use error::{PageError, PageResult};
 pub use form::{Form, FormFields, Upload};
-pub use guard::build_guarded_router;
+pub use guard::build_session_protected_router;
 pub use http::{CSV, build_download_response, parse_object_id};
 pub use layout::Layout;
 pub use page::{Page, render, render_with_status};

@@ -71,7 +71,7 @@ impl SessionSecret {
     }
 
     /// Checks that `value` was derived with `label`. Compares digests, to avoid a timing leak.
-    pub fn verify_derived(&self, label: &str, value: &str) -> bool {
+    pub fn verify_derived_value(&self, label: &str, value: &str) -> bool {
         Sha256::digest(self.derive_for_label(label)) == Sha256::digest(value)
     }
 }
@@ -117,7 +117,7 @@ impl Sessions {
         let account = account.to_string();
 
         // Make room within the account's limit, by evicting the secrets that expire first.
-        let existing = self.list_by_expiry(purpose, &account)?;
+        let existing = self.list_account_secrets_by_expiry(purpose, &account)?;
         let deletions = existing.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
 
         let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
@@ -127,7 +127,11 @@ impl Sessions {
     }
 
     /// Lists the expiry and storage key of each of an account's secrets, earliest first.
-    fn list_by_expiry(&self, purpose: SecretPurpose, account: &str) -> Result<Vec<(u64, String)>, ServiceError> {
+    fn list_account_secrets_by_expiry(
+        &self,
+        purpose: SecretPurpose,
+        account: &str,
+    ) -> Result<Vec<(u64, String)>, ServiceError> {
         let mut secrets = Vec::new();
         for (name, bytes) in self.entries.read_range(purpose.prefix(), "", ENTRIES_MAX)? {
             if let Ok(entry) = serde_json::from_slice::<StoredSession>(&bytes)
@@ -168,7 +172,7 @@ impl Sessions {
     }
 
     /// Deletes expired entries and those of disabled accounts, so that re-enabling an account does not revive its sessions.
-    pub fn delete_invalid(&self) -> Result<(), ServiceError> {
+    pub fn delete_expired_or_disabled_secrets(&self) -> Result<(), ServiceError> {
         let stored = self.entries.read_range("", "", ENTRIES_MAX)?.into_iter();
         let ended: Vec<_> = stored
             .filter(|(_, entry)| self.resolve_valid_session(entry).is_none())

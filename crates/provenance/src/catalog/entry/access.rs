@@ -29,7 +29,7 @@ impl Catalog {
             // The catalog entry is lost or not migrated yet, so use the details in the record itself.
             return Ok(Some(VersionDetails::take_from_record(&mut record.clone())));
         };
-        let context = details_context(&record.object);
+        let context = details_encryption_context(&record.object);
         let plain =
             self.keys.data_keys().and_then(|keys| keys.decrypt_attached_secret(&keys.load_key(id)?, &context, &sealed));
         none_if_payload_unreadable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
@@ -48,7 +48,8 @@ impl Catalog {
 
         let unlock = |(record, sealed): (&&ObjectRecord, Option<Vec<u8>>)| {
             let key = record.data_key.and_then(|_| keys.next()?)?;
-            let plain = data_keys.decrypt_attached_secret(&key, &details_context(&record.object), &sealed?).ok()?;
+            let plain =
+                data_keys.decrypt_attached_secret(&key, &details_encryption_context(&record.object), &sealed?).ok()?;
             Some((decode_row(Cf::Summary, &plain).ok()?, key))
         };
         Ok(records.iter().zip(rows).map(unlock).collect())
@@ -143,7 +144,8 @@ impl Catalog {
         let (entry, summary) = entry.map(|entry| entry.into_stored_entry_and_summary(&record.object)).unzip();
         let plain =
             Zeroizing::new(codec::encode(&VersionDetails { summary, ..VersionDetails::take_from_record(record) }));
-        let details = self.keys.data_keys()?.encrypt_attached_secret(key, &details_context(&record.object), &plain)?;
+        let details =
+            self.keys.data_keys()?.encrypt_attached_secret(key, &details_encryption_context(&record.object), &plain)?;
         Ok(match entry {
             Some(entry) => StoredEntry { details, ..entry },
             None => StoredEntry::unindexed(details),
@@ -154,7 +156,11 @@ impl Catalog {
     pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &VersionDetails) -> Result<Vec<u8>> {
         let keys = self.keys.data_keys()?;
         let key = keys.load_key(record.data_key.ok_or(StoreError::Erased)?)?;
-        keys.encrypt_attached_secret(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
+        keys.encrypt_attached_secret(
+            &key,
+            &details_encryption_context(&record.object),
+            &Zeroizing::new(codec::encode(details)),
+        )
     }
 
     /// Keeps the records that have a term from each group, or whose terms are lost.
@@ -181,7 +187,7 @@ impl Catalog {
     fn may_match_all_groups(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
         for terms in groups.iter().filter(|terms| !terms.iter().any(|term| has_term(row, *term))) {
             if !has_term_table_marker(row)
-                || self.find_table_positions(record, terms)?.is_some_and(|found| found.is_empty())
+                || self.find_unit_positions_by_terms(record, terms)?.is_some_and(|found| found.is_empty())
             {
                 return Ok(false);
             }
@@ -196,14 +202,14 @@ impl Catalog {
         if record.units < u64::from(TABLE_UNITS_MIN) {
             return Ok(None);
         }
-        let Some(mut positions) = self.find_table_positions(record, terms)? else { return Ok(None) };
+        let Some(mut positions) = self.find_unit_positions_by_terms(record, terms)? else { return Ok(None) };
         positions.retain(|position| (*position as u64) < record.units);
         // A repair leaves an incomplete table in place, and makes the version unindexed.
         let row = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
         Ok(row.is_some_and(|row| has_term_table_marker(&row)).then_some(positions))
     }
 
-    fn find_table_positions(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
+    fn find_unit_positions_by_terms(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
         let limit = record.units as usize / UNITS_PER_MATCH;
         term_table::find_positions(&self.db, &self.logs.object_key(&record.object)?, terms, limit)
     }
@@ -219,7 +225,7 @@ impl Catalog {
 }
 
 /// Omits the leaf index, which is not yet known when this hub's own object is encrypted.
-fn details_context(object: &ObjectRef) -> EncryptionContext {
+fn details_encryption_context(object: &ObjectRef) -> EncryptionContext {
     let ObjectRef { uuid, version, log, .. } = object;
     EncryptionContext::new(&[b"details", uuid.as_bytes(), &version.0.to_be_bytes(), log.as_bytes()])
 }

@@ -1,6 +1,6 @@
 //! Finds the units that have a term, with one seek for each term and segment.
 
-use super::rows::{DIRECTORY, INVALID, decode_page, kind_prefix, page_key, segment_prefix, slot_map_key};
+use super::rows::{DIRECTORY, INVALID, decode_page, page_key, segment_prefix, slot_map_key, table_row_kind_prefix};
 use super::slot_map::SlotMap;
 use crate::catalog::term::Term;
 use crate::db::{Db, KeyRange, Row, decode_row};
@@ -13,7 +13,7 @@ const PAGES_AT_ONCE: usize = 16;
 /// The ascending positions in a version that have any of the terms. `None` if the version is not in a table, if the table changed
 /// meanwhile, or if there are more than `limit` seeks or matches.
 pub(crate) fn find_positions(db: &Db, object: &Key, terms: &[Term], limit: usize) -> Result<Option<Vec<usize>>> {
-    let keys = [kind_prefix(object, DIRECTORY), slot_map_key(object)];
+    let keys = [table_row_kind_prefix(object, DIRECTORY), slot_map_key(object)];
     let before = db.get_many(Cf::Summary, &keys)?;
     let [Some(directory), Some(map)] = before.as_slice() else { return Ok(None) };
     let segments: Vec<u64> = decode_row(Cf::Summary, directory)?;

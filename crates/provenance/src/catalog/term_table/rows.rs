@@ -38,16 +38,16 @@ pub(super) fn table_prefix(object: &Key) -> Vec<u8> {
     [&[TABLE_ROW], object.as_ref().get(..UUID_BYTES).unwrap_or_default()].concat()
 }
 
-pub(super) fn kind_prefix(object: &Key, kind: u8) -> Vec<u8> {
+pub(super) fn table_row_kind_prefix(object: &Key, kind: u8) -> Vec<u8> {
     [table_prefix(object), vec![kind]].concat()
 }
 
 pub(super) fn slot_map_key(object: &Key) -> Vec<u8> {
-    [kind_prefix(object, SLOT_MAP).as_slice(), object.as_ref().get(UUID_BYTES..).unwrap_or_default()].concat()
+    [table_row_kind_prefix(object, SLOT_MAP).as_slice(), object.as_ref().get(UUID_BYTES..).unwrap_or_default()].concat()
 }
 
 pub(super) fn segment_prefix(object: &Key, segment: u64) -> Vec<u8> {
-    [kind_prefix(object, PAGE).as_slice(), &segment.to_be_bytes()].concat()
+    [table_row_kind_prefix(object, PAGE).as_slice(), &segment.to_be_bytes()].concat()
 }
 
 pub(super) fn page_key(object: &Key, segment: u64, (term, slot): Pair) -> Vec<u8> {

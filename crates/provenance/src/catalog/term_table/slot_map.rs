@@ -50,7 +50,7 @@ pub(super) fn build_used_slot_mask(maps: &[SlotMap]) -> Vec<bool> {
 }
 
 /// The first of `count` consecutive free slots. Reusing slots keeps their numbers small, however many versions have passed.
-pub(super) fn find_free_slots(used: &[bool], count: usize) -> u32 {
+pub(super) fn find_free_slot_range_start(used: &[bool], count: usize) -> u32 {
     let stretches = used.chunk_by(|slot, next| slot == next);
     let before = stretches.take_while(|slots| slots.first() == Some(&true) || slots.len() < count);
     before.map(|slots| slots.len() as u32).sum()

@@ -1,4 +1,4 @@
-use super::rows::{PAGE, kind_prefix};
+use super::rows::{PAGE, table_row_kind_prefix};
 use crate::catalog::tests::{entry, find, open, open_with_table_size_max, reception, record};
 use crate::catalog::{CatalogEntry, Term, rebuild};
 use crate::objects::put_objects;
@@ -136,7 +136,7 @@ fn a_lost_page_makes_a_version_unindexed_until_it_gets_a_new_entry() {
     rebuild::rebuild_indexes(&store.db).unwrap();
     assert_eq!([find(&store, &[&["7"]]), find(&store, &[&["absent"]])], [vec![1], vec![]]);
 
-    let page = store.db.last_key(Cf::Summary, &kind_prefix(&key, PAGE)).unwrap().unwrap();
+    let page = store.db.last_key(Cf::Summary, &table_row_kind_prefix(&key, PAGE)).unwrap().unwrap();
     store.db.write(|batch| batch.delete(Cf::Summary, page)).unwrap();
     assert!(rebuild::lacks_complete_entry(&store.db, &key).unwrap());
     rebuild::rebuild_indexes(&store.db).unwrap();

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 use cresset_protocol::codec;
 
 use super::rows::{
-    DIRECTORY, INVALID, PAGE, PAGE_PAIRS_MAX, Pair, SLOT_MAP, TABLE_ROW, UnitTerms, decode_page, encode_page,
-    kind_prefix, page_key, parse_page_key, segment_prefix, slot_map_key, table_prefix,
+    DIRECTORY, INVALID, PAGE, PAGE_PAIRS_MAX, Pair, SLOT_MAP, TABLE_ROW, UnitTerms, decode_page, encode_page, page_key,
+    parse_page_key, segment_prefix, slot_map_key, table_prefix, table_row_kind_prefix,
 };
-use super::slot_map::{SlotMap, build_used_slot_mask, find_free_slots};
+use super::slot_map::{SlotMap, build_used_slot_mask, find_free_slot_range_start};
 use crate::catalog::postings::posting_key;
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
@@ -40,7 +40,7 @@ pub(crate) fn try_insert_version(batch: &mut Batch<'_>, object: &Key, terms: &Un
     // Unchanged units keep their slots from the previous version where possible. Only the others add pairs.
     let used = build_used_slot_mask(&maps);
     let slots = assign_slots(terms, maps.last(), &stored, &used);
-    let added = list_new_pairs(terms, &slots, &used);
+    let added = list_new_term_slot_pairs(terms, &slots, &used);
 
     // The size counts the pairs, and the maps' runs of consecutive slots (stretches).
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
@@ -65,11 +65,11 @@ pub(crate) fn try_insert_version(batch: &mut Batch<'_>, object: &Key, terms: &Un
 }
 
 /// Lists the pairs of term and slot to add. The table already has those of a slot that another version uses.
-fn list_new_pairs(terms: &UnitTerms, slots: &[u32], used: &[bool]) -> Vec<Pair> {
+fn list_new_term_slot_pairs(terms: &UnitTerms, slots: &[u32], used: &[bool]) -> Vec<Pair> {
     let mut added = Vec::with_capacity(terms.pairs.len());
     for &(term, position) in &terms.pairs {
         if let Some(&slot) = slots.get(position as usize)
-            && !is_used(used, slot)
+            && !is_slot_used(used, slot)
         {
             added.push((term, slot));
         }
@@ -88,7 +88,7 @@ fn list_new_terms(added: &[Pair], stored: &[Pair]) -> Vec<u64> {
 /// that would fragment the slot map.
 fn assign_slots(terms: &UnitTerms, base: Option<&SlotMap>, stored: &[Pair], used: &[bool]) -> Vec<u32> {
     let new = compute_fingerprints(&terms.pairs);
-    let free = find_free_slots(used, new.len());
+    let free = find_free_slot_range_start(used, new.len());
     if let Some(base) = base {
         let slots = reuse_or_allocate_slots(base, &compute_fingerprints(stored), &new, free);
         let is_compact = SlotMap::new(0, &slots).stretches.len() * STRETCH_LENGTH_MIN <= slots.len();
@@ -100,7 +100,7 @@ fn assign_slots(terms: &UnitTerms, base: Option<&SlotMap>, stored: &[Pair], used
     (free..).take(new.len()).collect()
 }
 
-fn is_used(used: &[bool], slot: u32) -> bool {
+fn is_slot_used(used: &[bool], slot: u32) -> bool {
     used.get(slot as usize) == Some(&true)
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn remove_version_and_unused_pairs(
 
     table.delete(batch, &slot_map_key(object));
     let used = build_used_slot_mask(&table.decode_slot_maps()?);
-    for key in table.keys_with_prefix(kind_prefix(object, PAGE)) {
+    for key in table.keys_with_prefix(table_row_kind_prefix(object, PAGE)) {
         let dropped = table.prune_page(batch, &key, &used)?;
         unused.extend(dropped.iter().map(|(term, _)| *term));
     }
@@ -140,7 +140,7 @@ pub(crate) fn has_all_version_pairs(db: &Db, object: &Key) -> Result<bool> {
         *counts.entry(slot).or_default() += 1;
     }
     let found: usize = map.ranges().flatten().filter_map(|slot| counts.get(&slot)).sum();
-    Ok(found >= map.pairs && table.rows.contains_key(&kind_prefix(object, DIRECTORY)))
+    Ok(found >= map.pairs && table.rows.contains_key(&table_row_kind_prefix(object, DIRECTORY)))
 }
 
 /// Writes the postings of all tables again. Not synced.
@@ -227,7 +227,7 @@ impl<'k> Table<'k> {
     }
 
     fn write_directory_and_release(mut self, batch: &mut Batch<'_>) {
-        let key = kind_prefix(self.object, DIRECTORY);
+        let key = table_row_kind_prefix(self.object, DIRECTORY);
         let segments = self.list_segment_numbers();
         if segments.is_empty() {
             self.delete(batch, &key);
@@ -248,7 +248,9 @@ impl<'k> Table<'k> {
 
     /// Oldest version first.
     fn decode_slot_maps(&self) -> Result<Vec<SlotMap>> {
-        self.rows_with_prefix(kind_prefix(self.object, SLOT_MAP)).map(|(_, row)| decode_row(Cf::Summary, row)).collect()
+        self.rows_with_prefix(table_row_kind_prefix(self.object, SLOT_MAP))
+            .map(|(_, row)| decode_row(Cf::Summary, row))
+            .collect()
     }
 
     fn list_segment_numbers(&self) -> Vec<u64> {
@@ -260,7 +262,7 @@ impl<'k> Table<'k> {
     /// All pairs, sorted.
     fn decode_pairs(&self) -> Result<Vec<Pair>> {
         let mut pairs = Vec::new();
-        for (_, page) in self.rows_with_prefix(kind_prefix(self.object, PAGE)) {
+        for (_, page) in self.rows_with_prefix(table_row_kind_prefix(self.object, PAGE)) {
             pairs.extend(decode_page(page)?);
         }
         // The stable sort only has to merge the segments.
@@ -306,7 +308,8 @@ impl<'k> Table<'k> {
     /// Removes the pairs of unused slots from the page at `key`, and returns them.
     fn prune_page(&mut self, batch: &mut Batch<'_>, key: &[u8], used: &[bool]) -> Result<Vec<Pair>> {
         let pairs = decode_page(self.rows.get(key).ok_or(INVALID)?)?;
-        let (retained, dropped): (Vec<Pair>, Vec<Pair>) = pairs.into_iter().partition(|(_, slot)| is_used(used, *slot));
+        let (retained, dropped): (Vec<Pair>, Vec<Pair>) =
+            pairs.into_iter().partition(|(_, slot)| is_slot_used(used, *slot));
 
         if !dropped.is_empty() {
             // A page's key contains its last term, which may be a dropped one, so the page gets a new key.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum_server::Handle;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::listener::{
-    HANDSHAKE_TIMEOUT, HEADERS_TIMEOUT, Listener, read_pem_certificates, self_signed_path,
+    HANDSHAKE_TIMEOUT, HEADERS_TIMEOUT, Listener, read_pem_certificates, self_signed_certificate_path,
 };
 use cresset_protocol::ids::UnixSeconds;
 use futures::future::{join_all, select_all};
@@ -89,7 +89,7 @@ impl ListeningHub {
         let routes = bench.router.clone();
         let task = cresset_tasks::spawn(listener.serve(routes, handle.clone()));
         let port = handle.listening().await.unwrap().port();
-        let certificate = self_signed_path(folder.path());
+        let certificate = self_signed_certificate_path(folder.path());
         Self { bench, address: SocketAddr::from((HERE, port)), certificate, task, _folder: folder }
     }
 

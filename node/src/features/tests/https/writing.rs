@@ -306,7 +306,7 @@ async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(bench.holds().is_empty() && bench.view(&writer).await.is_none());
     bench.alone.pass(601);
-    hold::release_due(&bench.alone.node.services.publisher).unwrap();
+    hold::release_due_held_publishes(&bench.alone.node.services.publisher).unwrap();
     assert!(bench.out().is_empty());
 }
 
@@ -344,7 +344,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let copy = bench.known().remove(0);
     bench.alone.pass(601);
-    hold::release_due(&parts.publisher).unwrap();
+    hold::release_due_held_publishes(&parts.publisher).unwrap();
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
     let settled = bench.alone.node.contributions.refresh_hold_status(copy).unwrap().unwrap();

@@ -96,7 +96,7 @@ pub(crate) fn run_bridged_restrictions_scenario(
     for part in select_parts(only, partner.as_ref()) {
         story.run_step(&part.title(), || {
             scenario.run_part(*part)?;
-            scenario.wait_until_sides_agree()
+            scenario.wait_for_matching_event_versions()
         })?;
     }
 
@@ -167,7 +167,7 @@ impl BridgedScenario<'_> {
     }
 
     /// Waits until the far hub serves the same versions of the events as the near one does within the ceiling.
-    fn wait_until_sides_agree(&mut self) -> Result<()> {
+    fn wait_for_matching_event_versions(&mut self) -> Result<()> {
         self.west.network.wait_until_synchronised()?;
         let served = |hub: Hub<'_>, only_green: bool| -> Result<BTreeMap<String, u64>> {
             let list: Value = hub.run_json(&["list", "--limit", "1000"])?;

@@ -20,7 +20,7 @@ impl BridgedScenario<'_> {
         let northern = self.publish_small_event(self.north.hub(MEMBER), "northern")?;
         self.publish_across_bridge(MEMBER, "stays")?;
         self.west.wait_for_object(NEAR, &northern)?;
-        self.wait_until_sides_agree()?;
+        self.wait_for_matching_event_versions()?;
 
         withdraw(self.north.hub(MEMBER), &northern, "error", "exercise")?;
         uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| withdraw(owner, uuid, class, "exercise"))?;
@@ -38,7 +38,7 @@ impl BridgedScenario<'_> {
         let owner = self.west.hub(MEMBER);
         let events = [1, 2, 3].map(|n| build_event_with_mailboxes(&format!("corrected {n}"), &[wrong, erased, kept]));
         let uuids = self.publish_and_track_events(owner, &events)?;
-        self.wait_until_sides_agree()?;
+        self.wait_for_matching_event_versions()?;
 
         let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
         let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
@@ -95,7 +95,7 @@ impl BridgedScenario<'_> {
         let (relabelled, event) = fixture::small("relabelled");
         self.publish_and_track_events(owner, std::slice::from_ref(&event))?;
         let unchanged = self.publish_across_bridge(MEMBER, "unchanged")?;
-        self.wait_until_sides_agree()?;
+        self.wait_for_matching_event_versions()?;
 
         // While the bridge is down, the owner withdraws some, and raises one above the bridge's TLP ceiling.
         self.west.network.wait_until_synchronised()?;
@@ -103,14 +103,19 @@ impl BridgedScenario<'_> {
         self.withdraw_and_relabel_events(&uuids, &event)?;
         self.restore_bridge(&backup)?;
 
-        self.check_restrictions_crossed(&uuids, &relabelled, &unchanged)?;
+        self.check_bridge_forwarded_restrictions(&uuids, &relabelled, &unchanged)?;
         let status = consortium::fetch_outgoing_transfer_status(bridge, "north")?;
         ensure!(status["restored"].is_u64(), "the status does not show the restore");
         Ok(())
     }
 
     /// Checks that the bridge passes on each restriction, and no other.
-    fn check_restrictions_crossed(&mut self, withdrawn: &[String], relabelled: &str, unchanged: &str) -> Result<()> {
+    fn check_bridge_forwarded_restrictions(
+        &mut self,
+        withdrawn: &[String],
+        relabelled: &str,
+        unchanged: &str,
+    ) -> Result<()> {
         for (uuid, class) in withdrawn.iter().zip(CLASSES) {
             self.wait_for_withdrawal(uuid, class)?;
         }
@@ -159,7 +164,7 @@ impl BridgedScenario<'_> {
         let files = self.wait_for_events_in_files(&events)?;
         ensure!(!files.contains(MAILBOX), "a transfer file has the erased value");
 
-        self.wait_until_sides_agree()?;
+        self.wait_for_matching_event_versions()?;
         ensure!(self.north.hub(MEMBER).count_search_hits(MAILBOX)? == 0, "the far hub has the erased value");
         Ok(())
     }

@@ -51,7 +51,7 @@ pub(super) fn show_or_change_assets(
     let assets = collect_assets(arguments)?;
     let registered = if arguments.remove { Vec::new() } else { assets.products.clone() };
 
-    let answer: OrganisationAssets = match choose_change(arguments, &assets) {
+    let answer: OrganisationAssets = match determine_requested_asset_change(arguments, &assets) {
         Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
         None => client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("account", Some(account)))?,
     };
@@ -74,7 +74,7 @@ fn collect_assets(arguments: &AssetsArguments) -> Result<AssetLists, CommandErro
 }
 
 /// Returns the change that the arguments ask for, or `None` if they only ask to see the assets.
-fn choose_change(arguments: &AssetsArguments, assets: &AssetLists) -> Option<AssetChange> {
+fn determine_requested_asset_change(arguments: &AssetsArguments, assets: &AssetLists) -> Option<AssetChange> {
     if arguments.clear {
         Some(AssetChange::Clear)
     } else if arguments.remove {

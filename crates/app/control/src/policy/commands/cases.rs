@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::arguments::PolicyCheckArguments;
 use super::case_file;
-use super::check::{load_lower_layers, render_check_report};
+use super::check::{load_baseline_and_consortium_policies, render_check_report};
 use crate::explain;
 
 #[derive(Debug, Serialize)]
@@ -42,7 +42,7 @@ struct PolicyCaseResult {
 /// pass.
 pub(super) fn run_policy_tests(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
-    let mut bundles = load_lower_layers(arguments)?;
+    let mut bundles = load_baseline_and_consortium_policies(arguments)?;
     let layer = arguments.layer.into();
 
     let checked = check(&source, layer, &bundles)?;

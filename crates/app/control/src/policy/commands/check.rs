@@ -14,13 +14,15 @@ use crate::policy::types::PolicyResponse;
 
 pub fn check_policy_files(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
-    let checked = check(&source, arguments.layer.into(), &load_lower_layers(arguments)?)?;
+    let checked = check(&source, arguments.layer.into(), &load_baseline_and_consortium_policies(arguments)?)?;
     output.print(&checked, render_check_report);
     Ok(if checked.is_ok() { ExitCode::Ok } else { ExitCode::Failure })
 }
 
 /// The lower policy layers: the baseline, and the consortium's policies if given.
-pub(super) fn load_lower_layers(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle>, CommandError> {
+pub(super) fn load_baseline_and_consortium_policies(
+    arguments: &PolicyCheckArguments,
+) -> Result<Vec<PolicyBundle>, CommandError> {
     let agreed = arguments.consortium.as_deref().map(PolicySourceText::read).transpose()?;
     let agreed = agreed.map(|source| source.bundle("consortium", 1, Layer::Consortium));
     Ok(std::iter::once(PolicyBundle::baseline()).chain(agreed).collect())

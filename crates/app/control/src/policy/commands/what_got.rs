@@ -16,7 +16,7 @@ pub(super) fn show_releases_to_hub(
     arguments: &ImpactArguments,
     output: Output,
 ) -> CommandResult {
-    output.print_success(&impact::commands::fetch_impact(client, arguments)?, render_releases)
+    output.print_success(&impact::commands::fetch_releases_made_to_hub(client, arguments)?, render_releases)
 }
 
 /// Lists every release, newest first, because an older release may contain units that a newer one lacks.

@@ -119,7 +119,7 @@ fn render_output(result: &SearchOutput) -> String {
     rendered.extend(result.explanations.iter().map(text::render_explanation));
 
     let counts = UnreadableCounts { objects: result.response.unreadable_objects, documents: 0 };
-    if let Some(loss) = unreadable::format_summary(counts) {
+    if let Some(loss) = unreadable::describe_unreadable_counts(counts) {
         rendered += &format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n");
     }
     rendered

@@ -11,7 +11,7 @@ use cresset_interop::passage::PassageKind;
 
 use super::arguments::SearchArguments;
 use super::outcome::{INDEXING, report_search_outcome};
-use crate::list::commands::{align_columns, format_to_minute, mark_imported_cells, render_heading};
+use crate::list::commands::{align_columns, format_origin_and_title_cells, format_to_minute, render_heading};
 
 /// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
 pub(super) fn search_and_print_objects(
@@ -61,7 +61,7 @@ fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
     let conditions = &arguments.conditions;
     if arguments.csv {
         // Notes go to standard error, so that standard output is valid CSV.
-        eprint!("{}{}", describe_widened_search(page), render_paging_hints(page));
+        eprint!("{}{}", describe_search_fallback(page), render_paging_hints(page));
         Output { json: false }.print(page, SearchPage::to_csv);
     } else {
         output.print(page, render_page);
@@ -77,7 +77,7 @@ fn render_page(page: &SearchPage) -> String {
             .to_owned();
     }
     let rows: String = page.hits.iter().map(render_hit).collect();
-    format!("{}{}{rows}{}", describe_widened_search(page), render_heading(), render_paging_hints(page))
+    format!("{}{}{rows}{}", describe_search_fallback(page), render_heading(), render_paging_hints(page))
 }
 
 /// As in `cresset list`, with a line for the author's date, and one for the match if the title does not show it.
@@ -97,7 +97,7 @@ fn render_hit_columns(ObjectSearchHit { object, .. }: &ObjectSearchHit) -> Strin
     let title = title_with_exercise_marker(&title, object.exercise);
 
     let country = object.country.as_deref().unwrap_or("-");
-    let (from, title) = mark_imported_cells(country, object.imported_from.as_deref(), &title);
+    let (from, title) = format_origin_and_title_cells(country, object.imported_from.as_deref(), &title);
     let tlp = object.tlp.label().trim_start_matches("TLP:");
     align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title])
 }
@@ -111,7 +111,7 @@ fn render_snippet_line(ObjectSearchHit { object, snippet }: &ObjectSearchHit) ->
     format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.format_line()))
 }
 
-fn describe_widened_search(page: &SearchPage) -> &'static str {
+fn describe_search_fallback(page: &SearchPage) -> &'static str {
     if page.as_prefixes {
         "No object contains these exact words. These objects contain words that start with them, or names that end in them.\n\n"
     } else if page.only_catalogues {

@@ -40,7 +40,7 @@ fn build_matrix(page: &Page, entity: &EntityProfile, techniques: &[&TechniqueUse
     let to_cell = |technique: &&TechniqueUse| MatrixCell {
         url: page.topic_url("technique", format!("{} {}", technique.id, technique.name).trim_end()),
         technique: TechniqueUse::clone(technique),
-        is_in_catalogue: entity.is_in_catalogue(technique),
+        is_in_catalogue: entity.has_catalogued_technique(technique),
     };
 
     let mut columns = Vec::new();

@@ -67,7 +67,7 @@ impl RelatedGraph {
     /// A feature is a value or a topic, such as an address or a malware family. Positions are in pixels from the top.
     pub(super) fn new(page: &Page, result: &RelatedObjects) -> Self {
         let hits = result.related.get(..OBJECTS_MAX).unwrap_or(&result.related);
-        let chosen = select_features(hits);
+        let chosen = select_shared_features_to_draw(hits);
 
         // `node_y` is the centre of a row in a column of `count` nodes. Half of the unused height goes above the
         // column, which centres the shorter one beside the longer.
@@ -116,7 +116,7 @@ impl RelatedGraphNode {
 }
 
 /// Selects the shared features to draw, from top to bottom.
-fn select_features(hits: &[RelatedObject]) -> Vec<&Mention> {
+fn select_shared_features_to_draw(hits: &[RelatedObject]) -> Vec<&Mention> {
     // Pick each object's rarest shared feature before any second one, so that every object has an edge.
     let mut features = Vec::new();
     for rank in 0..FEATURES_MAX {

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::entity::{EntityLink, TechniqueMatrix, build_entity_links, build_matrices, group_related_entity_links};
 use super::link::PivotLink;
 use crate::export::{ResultExportFormat, select_output_target};
-use crate::layer::{LayerRequest, build_layer};
+use crate::layer::{LayerRequest, build_attack_navigator_layer};
 use crate::pages::navigation::SEARCH;
 use crate::profile::{
     DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, build_profile,
@@ -97,7 +97,7 @@ pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, qu
     let request = LayerRequest { topic, domain: Some(query.raw("domain").to_owned()).filter(|name| !name.is_empty()) };
     let context = viewer.context().clone();
     let found = viewer.read_for_output(select_output_target(Some(ResultExportFormat::Json)), move |reader| {
-        Ok(build_layer(&context, reader, &request).map_err(ServiceError::from)?)
+        Ok(build_attack_navigator_layer(&context, reader, &request).map_err(ServiceError::from)?)
     });
     let found = found.await;
     pad_search_latency(started).await;
@@ -137,7 +137,7 @@ async fn find_redirect_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<Str
     let store = ReferenceStore::new(viewer.context());
     let catalogue = viewer.run_blocking_for_page(move || Ok(store.load_catalogue()?)).await?;
 
-    let Some(Entity { topic, .. }) = find_pivot_entity(&catalogue, &pivot) else { return Ok(None) };
+    let Some(Entity { topic, .. }) = find_catalogue_entity_for_pivot(&catalogue, &pivot) else { return Ok(None) };
 
     // An operator may have given an entity's preferred name to another, which must not lead in a circle.
     if catalogue.canonical_topic(topic).name != topic.name {
@@ -148,7 +148,7 @@ async fn find_redirect_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<Str
 }
 
 /// Finds the entity that a topic, a name or the id of a technique means.
-fn find_pivot_entity<'c>(catalogue: &'c ReferenceCatalogue, pivot: &Pivot) -> Option<&'c Entity> {
+fn find_catalogue_entity_for_pivot<'c>(catalogue: &'c ReferenceCatalogue, pivot: &Pivot) -> Option<&'c Entity> {
     match pivot {
         Pivot::Topic(text) => catalogue.find_entity(&Topic::parse(text)?),
         Pivot::Name(name) => catalogue.find_entity_by_name(name),
@@ -173,7 +173,7 @@ async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Re
 }
 
 impl ProfilePage {
-    fn verdict_tone(&self) -> &'static str {
+    fn verdict_css_class(&self) -> &'static str {
         match self.profile.verdict {
             ProfileVerdict::Active | ProfileVerdict::Exploited => "bad",
             ProfileVerdict::Stale => "warn",
@@ -195,13 +195,13 @@ impl ProfilePage {
         self.profile.reporters.iter().map(|reporter| reporter.last).max().unwrap_or(0)
     }
 
-    fn shared_aliases(&self) -> Vec<&EntityAlias> {
+    fn list_ambiguous_aliases(&self) -> Vec<&EntityAlias> {
         let aliases = self.profile.entity.iter().flat_map(|entity| &entity.aliases);
         aliases.filter(|alias| !alias.also_means.is_empty()).collect()
     }
 
     /// What an object calls the subject, if not by its preferred name.
-    fn find_other_spelling(&self, uuid: &str) -> Option<String> {
+    fn find_subject_aliases_in_object(&self, uuid: &str) -> Option<String> {
         let names = self.profile.entity.as_ref()?.spellings.get(uuid)?.join(", ");
         (names != self.profile.name).then_some(names)
     }
@@ -210,7 +210,7 @@ impl ProfilePage {
         self.profile.sightings.iter().map(|tally| tally.seen).sum()
     }
 
-    fn format_sighting_hubs(&self) -> String {
+    fn format_sighting_hub_count(&self) -> String {
         format_reporter_count(&self.profile.sightings)
     }
 }

@@ -131,7 +131,7 @@ fn export_hits(found: &SearchPage, format: ResultExportFormat) -> PageResult {
 }
 
 /// Whether `name` consists of plain words, and some object has them as a phrase.
-fn is_known_phrase(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<bool, AnalysisError> {
+fn is_plain_phrase_with_hits(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<bool, AnalysisError> {
     let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
     if !is_plain {
         return Ok(false);
@@ -211,7 +211,10 @@ impl TextSearchResults {
         results.topics = find_named_topics(context, reader, name)?;
 
         // Text that names no topic may still be a name, if some object has it as a phrase.
-        if results.topics.is_empty() && !results.found.hits.is_empty() && is_known_phrase(context, reader, name)? {
+        if results.topics.is_empty()
+            && !results.found.hits.is_empty()
+            && is_plain_phrase_with_hits(context, reader, name)?
+        {
             results.name = Some(name.to_owned());
         }
         Ok(results)
@@ -244,18 +247,18 @@ impl TextSearchPage {
         }
     }
 
-    fn list_conditions(&self) -> Vec<(&'static str, String)> {
+    fn list_filled_search_fields(&self) -> Vec<(&'static str, String)> {
         let given =
             CONDITIONS.into_iter().flat_map(|name| self.form.get_all(name).into_iter().map(move |value| (name, value)));
         given.filter(|(_, value)| !value.trim().is_empty()).collect()
     }
 
     fn can_be_saved(&self) -> bool {
-        self.list_conditions().iter().any(|(name, _)| !NOT_SELECTING.contains(name))
+        self.list_filled_search_fields().iter().any(|(name, _)| !NOT_SELECTING.contains(name))
     }
 
     fn is_start_page(&self) -> bool {
-        self.list_conditions().is_empty()
+        self.list_filled_search_fields().is_empty()
     }
 
     fn sort_order_options(&self) -> [(&'static str, &'static str); 4] {

@@ -133,7 +133,7 @@ impl AttackObjects {
             // A matrix orders the tactics of one domain, such as Enterprise, into columns.
             "x-mitre-matrix" if object.x_mitre_deprecated != Some(true) => {
                 let stated = object.x_mitre_domains.iter().flatten().map(String::as_str);
-                let domain = object.attack_id().into_iter().chain(stated).find_map(parse_domain)?;
+                let domain = object.attack_id().into_iter().chain(stated).find_map(parse_attack_domain)?;
                 let columns = object.tactic_refs.iter().flatten().filter_map(|id| parse_stix_uuid(id));
                 self.source.matrices.insert(uuid, (domain, columns.take(ALIASES_MAX).collect()));
             }
@@ -156,7 +156,7 @@ impl AttackObject {
     fn to_record(&self, kind: TopicKind) -> Option<ReferenceRecord> {
         let aliases = self.aliases.iter().chain(&self.x_mitre_aliases).flatten();
         let tactics = self.iter_attack_phases().filter_map(|phase| trim_and_validate_name(&phase.phase_name));
-        let phase_domain = self.iter_attack_phases().find_map(|phase| parse_domain(&phase.kill_chain_name));
+        let phase_domain = self.iter_attack_phases().find_map(|phase| parse_attack_domain(&phase.kill_chain_name));
 
         Some(ReferenceRecord {
             kind,
@@ -183,7 +183,7 @@ impl AttackObject {
     }
 
     fn select_declared_domain(&self) -> Option<String> {
-        let domains = self.x_mitre_domains.as_ref()?.iter().filter_map(|name| parse_domain(name));
+        let domains = self.x_mitre_domains.as_ref()?.iter().filter_map(|name| parse_attack_domain(name));
         domains.min_by_key(|domain| domain != ENTERPRISE)
     }
 
@@ -227,7 +227,7 @@ fn is_attack_source(name: &str) -> bool {
 }
 
 /// The domain that a kill chain or a domain's own name stands for.
-fn parse_domain(name: &str) -> Option<String> {
+fn parse_attack_domain(name: &str) -> Option<String> {
     let domain = if name == "mitre-attack" { ENTERPRISE } else { name.strip_prefix("mitre-").unwrap_or(name) };
     (is_slug(domain) && !domain.starts_with(GALAXY_PREFIX)).then(|| domain.to_owned())
 }

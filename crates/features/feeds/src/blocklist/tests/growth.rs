@@ -21,7 +21,7 @@ struct Bench {
 
 impl Bench {
     fn of(mut hub: TestGateway, key: String) -> Self {
-        let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, super::PASS_STEP));
+        let feeds = Arc::new(FeedsGateway::new_with_scan_batch_size(&hub.context, super::PASS_STEP));
         hub.mount(feeds.clone());
         Self { hub, lists: feeds.block_lists.clone(), key }
     }

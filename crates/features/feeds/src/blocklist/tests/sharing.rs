@@ -19,7 +19,7 @@ use crate::FeedsGateway;
 /// A hub with the keys of the constituents Grid, Bank and Port.
 async fn start() -> (TestGateway, Arc<FeedsGateway>, [String; 3]) {
     let mut hub = TestGateway::start().await;
-    let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, super::PASS_STEP));
+    let feeds = Arc::new(FeedsGateway::new_with_scan_batch_size(&hub.context, super::PASS_STEP));
     hub.mount(feeds.clone());
     let keys = ["Grid", "Bank", "Port"].map(|name| hub.account_of(name, AccountKind::Constituent, &[]));
     (hub, feeds, keys)
@@ -74,7 +74,10 @@ async fn a_dispute_changes_only_its_organisations_list() {
     hub.hub.pass(60);
     hub.publish(MISP_MEDIA_TYPE, event(3, hub.context.hub.now().0, "b.example", GREEN)).await;
     assert!(
-        hub.context.sightings.remove_first_permitted(&principal(&hub, "Grid"), &uuid(b'a' + 100), |_| true).unwrap()
+        hub.context
+            .sightings
+            .remove_first_removable_sighting(&principal(&hub, "Grid"), &uuid(b'a' + 100), |_| true)
+            .unwrap()
     );
     assert_eq!(lists(&hub, &keys, "").await, ["abc"; 3]);
     assert_eq!(lists(&hub, &keys, "?limit=2").await, ["ba"; 3]);

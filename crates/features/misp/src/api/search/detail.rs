@@ -72,7 +72,7 @@ impl ResultDetailOptions {
 
     pub(super) fn render_object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
         self.add_event_context(&mut object, event);
-        self.apply_to_element(&mut object, lists);
+        self.apply_detail_options_recursively(&mut object, lists);
         json!({ "Object": object })
     }
 
@@ -106,7 +106,7 @@ impl ResultDetailOptions {
 
         // Add a summary of the event, then apply the general options, such as leaving out attachments.
         self.add_event_context(&mut attribute, event);
-        self.apply_to_element(&mut attribute, lists);
+        self.apply_detail_options_recursively(&mut attribute, lists);
         attribute.into()
     }
 
@@ -131,12 +131,12 @@ impl ResultDetailOptions {
     }
 
     /// Applies the options to an event, object or attribute, and to everything inside it.
-    pub(super) fn apply_to_element(&self, element: &mut Fields, lists: &WarningLists) {
+    pub(super) fn apply_detail_options_recursively(&self, element: &mut Fields, lists: &WarningLists) {
         if self.without_attachments {
             element.remove("data");
         }
         if self.with_warnings {
-            let warnings = find_warnings(element, lists);
+            let warnings = find_warning_list_matches(element, lists);
             append_to_list(element, "warnings", warnings.into_iter());
         }
 
@@ -148,9 +148,9 @@ impl ResultDetailOptions {
                     members
                         .iter_mut()
                         .filter_map(Value::as_object_mut)
-                        .for_each(|member| self.apply_to_element(member, lists));
+                        .for_each(|member| self.apply_detail_options_recursively(member, lists));
                 }
-                ("Event", Value::Object(event)) => self.apply_to_element(event, lists),
+                ("Event", Value::Object(event)) => self.apply_detail_options_recursively(event, lists),
                 _ => {}
             }
         }
@@ -158,7 +158,7 @@ impl ResultDetailOptions {
 }
 
 /// The warning lists that an attribute is on, in MISP's form.
-pub(super) fn find_warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
+pub(super) fn find_warning_list_matches(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str);
     let Some((type_name, value)) = text("type").zip(text("value")) else { return Vec::new() };
     let warnings = lists.find(type_name, value).into_iter().map(|hit| {

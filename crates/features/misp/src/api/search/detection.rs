@@ -43,7 +43,7 @@ impl<'a> DetectionResultFilter<'a> {
 
     /// Filters and scores a portion of an event in place.
     pub(super) fn filter_and_score(&self, portion: &mut ServedEvent) -> Result<(), StoreError> {
-        self.apply_decisions(&self.assess_attributes(portion)?, portion);
+        self.remove_excluded_and_add_scores(&self.assess_attributes(portion)?, portion);
         Ok(())
     }
 
@@ -54,7 +54,7 @@ impl<'a> DetectionResultFilter<'a> {
     ) -> Result<Cow<'e, ServedEvent>, StoreError> {
         let decisions = self.assess_attributes(&portion)?;
         if decisions.values().any(|decision| self.should_add_scores() || self.is_excluded(decision)) {
-            self.apply_decisions(&decisions, portion.to_mut());
+            self.remove_excluded_and_add_scores(&decisions, portion.to_mut());
         }
         Ok(portion)
     }
@@ -70,7 +70,11 @@ impl<'a> DetectionResultFilter<'a> {
         Ok(())
     }
 
-    fn apply_decisions(&self, decisions: &HashMap<String, DetectionDecision>, portion: &mut ServedEvent) {
+    fn remove_excluded_and_add_scores(
+        &self,
+        decisions: &HashMap<String, DetectionDecision>,
+        portion: &mut ServedEvent,
+    ) {
         portion.retain(|element| !decisions.get(uuid_of(element)).is_some_and(|decision| self.is_excluded(decision)));
         if self.should_add_scores() {
             self.add_scores(portion.fields_mut(), decisions);

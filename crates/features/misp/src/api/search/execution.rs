@@ -40,7 +40,7 @@ pub(super) fn write_search_results(
     let reader = reader.with_other_formats();
 
     // If only single elements are returned, avoid opening the rest of each event.
-    let reader = &if options.returns_isolated_elements() { reader.for_attribute_search(criteria)? } else { reader };
+    let reader = &if options.omits_other_event_elements() { reader.for_attribute_search(criteria)? } else { reader };
 
     // Collect the whole page first, because the headers count its results.
     let query = reader.build_search_query(criteria)?;
@@ -101,7 +101,8 @@ impl RestSearch<'_, '_> {
     fn fill_in_event_order(&self, order: &ResultOrder, page: &mut RestSearchPage) -> Result<()> {
         let mut events = Vec::<(SortKey, ObjectUuid)>::new();
         self.reader.for_each_listed_event(self.listing_scope(), self.query, &mut |listed| {
-            let is_accepted = listed.published_handle().is_none_or(|handle| self.accepts_version(handle));
+            let is_accepted =
+                listed.published_handle().is_none_or(|handle| self.matches_version_and_storage_time(handle));
             if is_accepted
                 && self.entry_may_match(listed)?
                 && let Some(key) = listed.compute_sort_key(order)?
@@ -145,7 +146,7 @@ impl RestSearch<'_, '_> {
         page: &mut RestSearchPage,
     ) -> Result<ControlFlow<()>, ContributionError> {
         match listed.published_handle() {
-            Some(handle) if !self.accepts_version(handle) => Ok(ControlFlow::Continue(())),
+            Some(handle) if !self.matches_version_and_storage_time(handle) => Ok(ControlFlow::Continue(())),
             // Events selected by an index nearly always match, so they are opened without checking their entries first.
             Some(_) if !self.query.terms.is_empty() => {
                 self.add_matches_until_full(self.open_if_matching(listed)?, page)
@@ -156,7 +157,7 @@ impl RestSearch<'_, '_> {
     }
 
     /// Returns whether the version and storage time of a published event meet the criteria.
-    fn accepts_version(&self, handle: &ObjectHandle) -> bool {
+    fn matches_version_and_storage_time(&self, handle: &ObjectHandle) -> bool {
         self.criteria.accept_published(handle.object.version, handle.stored)
     }
 
@@ -197,7 +198,7 @@ impl RestSearch<'_, '_> {
         let mut page = RestSearchPage::new(self.criteria, self.options.format);
         for handle in self.reader.scan_current_versions(self.query) {
             let handle = &handle?;
-            if self.published_may_match(handle)? && !self.add_values(handle, &mut page)? {
+            if self.published_event_may_match(handle)? && !self.add_matching_values_to_page(handle, &mut page)? {
                 break;
             }
         }
@@ -206,8 +207,8 @@ impl RestSearch<'_, '_> {
     }
 
     /// Returns whether a published event may match, without opening it.
-    fn published_may_match(&self, handle: &ObjectHandle) -> Result<bool> {
-        if !self.accepts_version(handle) {
+    fn published_event_may_match(&self, handle: &ObjectHandle) -> Result<bool> {
+        if !self.matches_version_and_storage_time(handle) {
             return Ok(false);
         }
         if !self.criteria.asks_for_event_fields() {
@@ -217,9 +218,9 @@ impl RestSearch<'_, '_> {
     }
 
     /// Adds an event's matching values; returns whether the page has room for more.
-    fn add_values(&self, handle: &ObjectHandle, page: &mut RestSearchPage) -> Result<bool> {
+    fn add_matching_values_to_page(&self, handle: &ObjectHandle, page: &mut RestSearchPage) -> Result<bool> {
         // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
-        if let Some(mut indicators) = self.reader.find_plain_matches(handle, self.criteria)? {
+        if let Some(mut indicators) = self.reader.find_matching_indicators_without_rendering(handle, self.criteria)? {
             if let Some(filter) = self.detection_filter {
                 filter.remove_excluded_indicators(handle, &mut indicators)?;
             }
@@ -271,8 +272,12 @@ impl RestSearch<'_, '_> {
                 portion.to_mut().add_sightings(&mut sightings);
             }
 
-            let has_room =
-                page.add_results(matches::find_and_render(&portion, self.criteria, self.options, self.warning_lists));
+            let has_room = page.add_results(matches::find_and_render_matches(
+                &portion,
+                self.criteria,
+                self.options,
+                self.warning_lists,
+            ));
             if !has_room || page.is_too_long() {
                 return Ok(false);
             }
@@ -362,7 +367,7 @@ impl RestSearch<'_, '_> {
         if self.criteria.metadata {
             portion.retain_metadata();
         }
-        self.options.detail.apply_to_element(portion.fields_mut(), self.warning_lists);
+        self.options.detail.apply_detail_options_recursively(portion.fields_mut(), self.warning_lists);
     }
 
     fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
@@ -409,7 +414,7 @@ impl RestSearch<'_, '_> {
     }
 
     fn remove_warning_listed(&self, portion: &mut ServedEvent) {
-        portion.retain(|element| detail::find_warnings(element, self.warning_lists).is_empty());
+        portion.retain(|element| detail::find_warning_list_matches(element, self.warning_lists).is_empty());
     }
 }
 

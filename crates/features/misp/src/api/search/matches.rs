@@ -21,7 +21,7 @@ pub(super) struct PortionMatches<'e> {
 type ElementMatch<'e> = (Option<&'e Fields>, &'e Fields);
 
 /// Finds the matching attributes or objects of an event, and pairs the sort key of each with its rendered text.
-pub(super) fn find_and_render<'e>(
+pub(super) fn find_and_render_matches<'e>(
     event: &'e ServedEvent,
     criteria: &'e SearchCriteria,
     options: &'e SearchOutputOptions,
@@ -38,7 +38,7 @@ pub(super) fn find_and_render<'e>(
                 matches.iter().map(|(_, object)| filter_object_attributes(object, criteria)).collect();
             render_stix(convert_objects(event, objects.iter()))
         }
-        ReturnFormat::Json if returns_objects(options) => render_each(matches, move |(_, object)| {
+        ReturnFormat::Json if returns_objects(options) => render_each_match(matches, move |(_, object)| {
             Some(options.detail.render_object(fields, filter_object_attributes(object, criteria), lists).to_string())
         }),
         _ => render_attributes(event, matches, options, lists),
@@ -56,16 +56,16 @@ fn render_attributes<'e>(
     let fields = event.fields();
     match options.format {
         ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
-        ReturnFormat::Json => render_each(matches, move |(object, attribute)| {
+        ReturnFormat::Json => render_each_match(matches, move |(object, attribute)| {
             Some(options.detail.render_attribute(fields, object, attribute, lists).to_string())
         }),
         ReturnFormat::Csv => {
-            render_each(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
+            render_each_match(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
         }
-        ReturnFormat::Text => render_each(matches, |(_, attribute)| {
+        ReturnFormat::Text => render_each_match(matches, |(_, attribute)| {
             render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
         }),
-        ReturnFormat::Suricata => render_each(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
+        ReturnFormat::Suricata => render_each_match(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
     }
 }
 
@@ -138,7 +138,7 @@ fn is_canonical(indicator: &Indicator) -> bool {
 /// The rendered results, and the STIX objects that they share.
 type RenderedMatches<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
 
-fn render_each<'e>(
+fn render_each_match<'e>(
     found: Vec<ElementMatch<'e>>,
     text: impl Fn(ElementMatch<'e>) -> Option<String> + 'e,
 ) -> RenderedMatches<'e> {

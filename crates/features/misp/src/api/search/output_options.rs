@@ -116,7 +116,7 @@ impl SearchOutputOptions {
     }
 
     /// Whether a result shows nothing of its event's other elements, such as its galaxies.
-    pub(super) fn returns_isolated_elements(&self) -> bool {
+    pub(super) fn omits_other_event_elements(&self) -> bool {
         self.scope != RestSearchScope::Events && self.format != ReturnFormat::Stix && !self.detail.with_galaxies
     }
 

@@ -7,7 +7,7 @@ use crate::api::error::{ApiError, Result};
 use crate::api::params::MispParams;
 
 /// The order of MISP's positional parameters after `restSearch`.
-pub(super) fn positional_names(scope: RestSearchScope) -> &'static str {
+pub(super) fn positional_parameter_names(scope: RestSearchScope) -> &'static str {
     match scope {
         RestSearchScope::Events => {
             "returnFormat value type category org tags searchall from to last eventid withAttachments metadata uuid \
@@ -39,7 +39,7 @@ pub(super) fn collect_parameters(params: MispParams, positions: &str) -> Result<
     }
 
     rename_old_parameters(&mut fields);
-    apply_widening_flags(&mut fields);
+    relax_filters_by_flags(&mut fields);
     Ok(fields)
 }
 
@@ -55,7 +55,7 @@ fn rename_old_parameters(fields: &mut Fields) {
 }
 
 /// Applies the flags that lift filters, by making those accept both 0 and 1.
-fn apply_widening_flags(fields: &mut Fields) {
+fn relax_filters_by_flags(fields: &mut Fields) {
     let widening: [(&str, &[&str]); 3] =
         [("ignore", &["to_ids", "published"]), ("allowNonIDS", &["to_ids"]), ("allowNotPublished", &["published"])];
     for (flag, filters) in widening {

@@ -14,7 +14,7 @@ use crate::catalog::CurrentVersion;
 use crate::catalog::lineage::{self, LineageSource};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::intake::normalise::feed_key;
+use crate::publish::intake::normalise::feed_metadata_row_key;
 use crate::publish::response::FeedChange;
 
 /// The edition that the hub serves; empty for a new feed.
@@ -51,7 +51,7 @@ impl LastEdition {
         if let Some(view) = service.catalog.open_if_readable(&record.object)? {
             last.collect_values_and_label(view.units());
         }
-        Ok(Self { record: Some(record), file: load_file_traits(service, edition)?, ..last })
+        Ok(Self { record: Some(record), file: load_last_edition_file_flags(service, edition)?, ..last })
     }
 
     /// Collects an edition's values, and its label if one was stated.
@@ -79,7 +79,7 @@ impl LastEdition {
     }
 
     /// Why an edition needs confirmation. `label` is the publisher's TLP for a list without one, and `max_drop` is in per cent.
-    pub(super) fn find_reason_to_confirm(
+    pub(super) fn explain_why_edition_needs_confirmation(
         &self,
         edition: &Edition,
         dropped: usize,
@@ -120,16 +120,16 @@ impl LastEdition {
 }
 
 /// Reads the row of two flags that describes the file of the last edition.
-fn load_file_traits(service: &Publisher, edition: &Edition) -> Result<Option<FileTraits>, StoreError> {
-    let row = service.store.cursors.cursor(&feed_key(&edition.uuid))?.unwrap_or_default();
+fn load_last_edition_file_flags(service: &Publisher, edition: &Edition) -> Result<Option<FileTraits>, StoreError> {
+    let row = service.store.cursors.cursor(&feed_metadata_row_key(&edition.uuid))?.unwrap_or_default();
     let [ends_mid_line, has_label] = *row.as_slice() else { return Ok(None) };
     Ok(Some(FileTraits { ends_mid_line: ends_mid_line != 0, has_label: has_label != 0 }))
 }
 
 /// Remembers what the next edition is compared with.
-pub(super) fn save_file_traits(service: &Publisher, edition: &Edition) -> Result<(), StoreError> {
+pub(super) fn save_edition_file_flags(service: &Publisher, edition: &Edition) -> Result<(), StoreError> {
     let row = [edition.header.ends_mid_line, edition.has_label].map(u8::from);
-    service.store.cursors.set_cursor(&feed_key(&edition.uuid), &row)
+    service.store.cursors.set_cursor(&feed_metadata_row_key(&edition.uuid), &row)
 }
 
 /// Whether somebody withdrew this version, and nobody has allowed it since. A feed that only expired may continue.

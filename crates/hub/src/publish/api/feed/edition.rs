@@ -8,7 +8,7 @@ use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 
-use super::comparison::{LastEdition, save_file_traits};
+use super::comparison::{LastEdition, save_edition_file_flags};
 use super::replacement::force_new_version_if_stricter;
 use crate::catalog::ownership::load_release_tables;
 use crate::error::ServiceError;
@@ -79,7 +79,7 @@ impl Publisher {
             .run_blocking_with_service(move |service| screen_edition_and_load_last(service, &document, owner))
             .await?;
         let change = last.count_changes(&edition);
-        let mut warnings = check_edition(&edition, &last, change.dropped, &query)?;
+        let mut warnings = check_edition_plausibility(&edition, &last, change.dropped, &query)?;
 
         // Warn of rows that were left out because they repeat withdrawn content.
         if !withdrawn.is_empty() {
@@ -92,7 +92,7 @@ impl Publisher {
         // Claim the feed for the sending organisation, and start a new version if the options have become stricter.
         let document = std::mem::take(&mut edition.document);
         let is_dry_run = query.dry_run;
-        self.claim_and_maybe_renumber_feed(edition.uuid, owner, &query).await?;
+        self.claim_feed_and_reconcile_version(edition.uuid, owner, &query).await?;
 
         // Dry runs and requests with a prefix take the general path. Only a plain release is checked for being a
         // repeat.
@@ -105,7 +105,7 @@ impl Publisher {
 
         // Remember what the file looked like, for the comparison with the next edition.
         if !is_dry_run {
-            self.run_blocking_with_service(move |service| Ok(save_file_traits(service, &edition)?)).await?;
+            self.run_blocking_with_service(move |service| Ok(save_edition_file_flags(service, &edition)?)).await?;
         }
 
         // Tell the publisher what has changed.
@@ -117,7 +117,7 @@ impl Publisher {
     }
 
     /// Claims a feed for the organisation that sends it, and starts a new version if the options are stricter.
-    async fn claim_and_maybe_renumber_feed(
+    async fn claim_feed_and_reconcile_version(
         self: &Arc<Self>,
         uuid: ObjectUuid,
         owner: Option<ObjectUuid>,
@@ -152,7 +152,7 @@ impl Publisher {
         let user = sender.user();
         let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
         let (native, mut parameters) =
-            self.run_intake(document, options, user, self.resolve_parameters(query)?).await?;
+            self.normalise_document_and_pin_inputs(document, options, user, self.resolve_parameters(query)?).await?;
         let numbered = parameters.amendments.keys().next().copied();
         let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
 
@@ -259,7 +259,7 @@ fn warn_of_withdrawn_rows(
 /// Guards against publishing a broken download as the next edition of a feed. `dropped` is how many values of the
 /// `last` edition it lacks. Fails if the edition looks doubtful and the publisher has not confirmed it; otherwise
 /// returns the warnings about it.
-fn check_edition(
+fn check_edition_plausibility(
     edition: &Edition,
     last: &LastEdition,
     dropped: usize,
@@ -279,7 +279,8 @@ fn check_edition(
     // Unless confirmed, look for a reason to doubt it, such as losing more than `max_drop` per cent of its values.
     // A saved plan counts as confirmed, because it passed this check when it was saved.
     let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
-    if !is_confirmed && let Some(doubt) = last.find_reason_to_confirm(edition, dropped, label, max_drop) {
+    if !is_confirmed && let Some(doubt) = last.explain_why_edition_needs_confirmation(edition, dropped, label, max_drop)
+    {
         let name = &edition.header.name;
         let message = format!("this edition of `{name}` needs confirmation: {doubt}");
 
@@ -334,7 +335,7 @@ fn find_identical_hold(
         }
 
         let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
-        if plan.objects.iter().all(|object| is_same_release(&object.table, engine, parameters)) {
+        if plan.objects.iter().all(|object| release_matches_policy_and_addressing(&object.table, engine, parameters)) {
             return Ok(Some(describe_held_publish(service, number, &held)));
         }
     }
@@ -342,7 +343,11 @@ fn find_identical_hold(
 }
 
 /// Whether a release has recipients, and was decided under the current policy with the requested addressing.
-fn is_same_release(table: &ReleaseAudit, engine: &Engine, parameters: &PublishParameters) -> bool {
+fn release_matches_policy_and_addressing(
+    table: &ReleaseAudit,
+    engine: &Engine,
+    parameters: &PublishParameters,
+) -> bool {
     !table.groups_of_recipients().is_empty()
         && table.bundles == engine.bundles()
         && PublishParameters::from_release_audit(table, None).addressing == parameters.addressing
@@ -357,7 +362,7 @@ fn try_reuse_earlier_release(
     parameters: &PublishParameters,
 ) -> Result<bool, ServiceError> {
     let tables = load_release_tables(&service.catalog, record)?;
-    if !tables.first().is_some_and(|table| is_same_release(table, engine, parameters)) {
+    if !tables.first().is_some_and(|table| release_matches_policy_and_addressing(table, engine, parameters)) {
         return Ok(false);
     }
     let Some(entitled) = find_entitled_hubs(service, engine, &tables) else { return Ok(false) };
@@ -380,7 +385,7 @@ fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAud
         let principal = HubPrincipal {
             named: first.named.contains(&hub.id),
             groups: snapshot.groups_of(hub),
-            refused_by: snapshot.groups_refusing(hub),
+            refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
             ..to_hub_principal(hub)
         };
         let permitted = BTreeSet::from_iter(find_permitted_classes(engine, first, &principal));

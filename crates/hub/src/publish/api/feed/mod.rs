@@ -6,4 +6,4 @@ mod replacement;
 mod suggestion;
 
 pub use edition::FeedPublisher;
-pub(in crate::publish) use suggestion::find_feed_candidates;
+pub(in crate::publish) use suggestion::find_similar_published_lists;

@@ -20,8 +20,8 @@ pub(super) fn force_new_version_if_stricter(
     let version = ObjectVersion(version);
 
     // Holds come first, so that one that is released meanwhile is found among the copies.
-    let has_wider_hold = has_wider_hold(service, feed, version, parameters)?;
-    let has_wider_copy = has_wider_copy(service, feed, version, parameters)?;
+    let has_wider_hold = has_less_restricted_held_edition(service, feed, version, parameters)?;
+    let has_wider_copy = has_less_restricted_released_edition(service, feed, version, parameters)?;
     if has_wider_hold || has_wider_copy {
         numbering::forget_content_digest(service, &feed, version)?;
     }
@@ -29,7 +29,7 @@ pub(super) fn force_new_version_if_stricter(
 }
 
 /// Whether an edition is on hold under wider options than `parameters`.
-fn has_wider_hold(
+fn has_less_restricted_held_edition(
     service: &Publisher,
     feed: ObjectUuid,
     version: ObjectVersion,
@@ -49,7 +49,7 @@ fn has_wider_hold(
 }
 
 /// Whether an edition was released under wider options than `parameters`.
-fn has_wider_copy(
+fn has_less_restricted_released_edition(
     service: &Publisher,
     feed: ObjectUuid,
     version: ObjectVersion,

@@ -16,7 +16,7 @@ const CANDIDATES_MAX: usize = 16;
 
 /// The local objects that have three quarters of a list's values and a similar size, each with a warning that suggests `--feed`.
 /// No object is opened.
-pub(in crate::publish) fn find_feed_candidates(
+pub(in crate::publish) fn find_similar_published_lists(
     service: &Publisher,
     document: &[u8],
 ) -> Result<Vec<(ObjectUuid, String)>, StoreError> {

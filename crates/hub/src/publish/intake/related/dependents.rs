@@ -86,7 +86,7 @@ pub(crate) fn find_affected_documents(
     let sources = group_changed_nodes_by_link(graph, &comparisons);
 
     // The index gives candidates. Each must be opened to see whether it really may change.
-    let mut candidates = find_candidates(&mut lookup, changed, graph, owner, &sources)?;
+    let mut candidates = find_documents_that_may_inherit(&mut lookup, changed, graph, owner, &sources)?;
     candidates.retain(|document, _| !is_done(document));
     filter_reachable_candidates(&lookup, candidates, &sources)
 }
@@ -126,7 +126,7 @@ fn group_changed_nodes_by_link<'g>(graph: &'g Graph, comparisons: &[EarlierCopyC
 /// Asks the index for the stored STIX documents that may inherit a handling rule (marking) from the `changed` one.
 /// `sources` are its changed objects by link, the index key that finds documents which contain or refer to an id.
 /// Only documents that `owner` may influence are returned.
-fn find_candidates(
+fn find_documents_that_may_inherit(
     lookup: &mut StixLookup<'_>,
     changed: ChangedDocument<'_>,
     graph: &Graph,
@@ -153,7 +153,7 @@ fn find_candidates(
         }
 
         let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
-        collector.add_if_influenced(link, nodes, holder)
+        collector.add_document_if_affected(link, nodes, holder)
     })?;
     Ok(collector.candidates)
 }
@@ -168,14 +168,19 @@ struct CandidateCollector {
 
 impl CandidateCollector {
     /// Adds a linked document if the changed `nodes` can influence it. Returns whether to go on with this link.
-    fn add_if_influenced(&mut self, link: Link, nodes: &[&Node], holder: &Rc<StixDocumentHandle>) -> VisitControl {
+    fn add_document_if_affected(
+        &mut self,
+        link: Link,
+        nodes: &[&Node],
+        holder: &Rc<StixDocumentHandle>,
+    ) -> VisitControl {
         let count = self.references.entry(link).or_default();
-        if may_influence(self.owner, holder.owner, link, nodes) {
+        if may_affect_linked_document(self.owner, holder.owner, link, nodes) {
             add_linked_document(&mut self.candidates, link, holder);
 
             // An id may be named by very many documents, so the walk is limited. A restriction must reach them all,
             // however, so only mere references count towards the limit.
-            *count += usize::from(is_mere_reference(link, nodes));
+            *count += usize::from(is_non_restricting_reference(link, nodes));
         }
 
         if *count >= NAMED_COPIES_MAX { VisitControl::Stop } else { VisitControl::Next }
@@ -184,13 +189,13 @@ impl CandidateCollector {
 
 /// Whether the changed `nodes` of `owner` can influence a linked document of `other`. Whether another owner's
 /// document inherits the change is decided when it is re-marked.
-fn may_influence(owner: Owner, other: Owner, link: Link, nodes: &[&Node]) -> bool {
+fn may_affect_linked_document(owner: Owner, other: Owner, link: Link, nodes: &[&Node]) -> bool {
     let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
     owner.may_change(other) || (is_own_id && !matches!(other, Owner::Hub(_)))
 }
 
 /// Whether the nodes only name the target of a link, without being or restricting it.
-fn is_mere_reference(link: Link, nodes: &[&Node]) -> bool {
+fn is_non_restricting_reference(link: Link, nodes: &[&Node]) -> bool {
     !nodes.iter().any(|node| node.uuid == link.id || node.may_restrict(link))
 }
 

@@ -146,7 +146,7 @@ impl DocumentSelector<'_> {
         holder: &Rc<StixDocumentHandle>,
     ) -> VisitControl {
         // A copy that only inherited its restriction is exempt from the limit, or it could displace the source.
-        if self.is_raised_copy(link, holder) {
+        if self.has_copy_with_inherited_restriction(link, holder) {
             self.select(link, holder);
             return VisitControl::Next;
         }
@@ -155,7 +155,7 @@ impl DocumentSelector<'_> {
         let is_trusted = holder.owner.may_change(self.owner);
         let is_local = self.is_tightening_link_in_set(link, holder, IdSet::Local);
         let count = counts.increment_document_count(is_trusted, is_local);
-        let limit = documents_max(&link);
+        let limit = document_limit_for_link(&link);
         if count <= limit {
             self.select(link, holder);
         }
@@ -165,7 +165,7 @@ impl DocumentSelector<'_> {
     }
 
     /// Whether a document has a copy of the linked object that only inherited its restriction.
-    fn is_raised_copy(&self, link: Link, holder: &StixDocumentHandle) -> bool {
+    fn has_copy_with_inherited_restriction(&self, link: Link, holder: &StixDocumentHandle) -> bool {
         is_version_link(&link)
             && (self.is_reassessed || self.graph.independent_ids().contains(&link.id))
             && self.is_tightening_link_in_set(link, holder, IdSet::Raised)
@@ -202,7 +202,7 @@ impl ContextCollector<'_, '_, '_> {
         self.add_documents(found)?;
 
         for definition in &self.definitions {
-            if let Some(tlp) = rows::load_answer(&self.lookup.service.store, definition)? {
+            if let Some(tlp) = rows::load_reviewed_marking_tlp(&self.lookup.service.store, definition)? {
                 self.context.add_answer(definition, tlp);
             }
         }
@@ -226,7 +226,7 @@ impl ContextCollector<'_, '_, '_> {
 
         // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
         for (link, counts) in counts_by_link {
-            if link.has_variants() && counts.max_count() >= documents_max(&link) {
+            if link.has_variants() && counts.max_count() >= document_limit_for_link(&link) {
                 self.select_by_variant(&mut selector, link)?;
             }
         }
@@ -274,7 +274,7 @@ impl ContextCollector<'_, '_, '_> {
         let first_publishers = self.find_first_publishers(&found);
         for (holder, mut links) in found.into_values() {
             if !holder.owner.may_change(self.owner) {
-                links.retain(|link| self.may_restrict_through(&holder, link, &first_publishers));
+                links.retain(|link| self.may_inherit_restriction_via_link(&holder, link, &first_publishers));
             }
 
             if !links.is_empty()
@@ -299,7 +299,12 @@ impl ContextCollector<'_, '_, '_> {
     }
 
     /// Another owner counts only through an id that it published first, or a reference that predates the object.
-    fn may_restrict_through(&self, holder: &StixDocumentHandle, link: &Link, first: &FirstPublishers) -> bool {
+    fn may_inherit_restriction_via_link(
+        &self,
+        holder: &StixDocumentHandle,
+        link: &Link,
+        first: &FirstPublishers,
+    ) -> bool {
         // The id of an observable follows from its value, so nobody owns it.
         if self.graph.versions(&link.id).any(Node::is_shared) {
             return false;
@@ -352,7 +357,7 @@ fn select_linked_nodes(graph: &Graph, link: Link) -> impl Iterator<Item = &Node>
     })
 }
 
-fn documents_max(link: &Link) -> usize {
+fn document_limit_for_link(link: &Link) -> usize {
     if is_version_link(link) { COPIES_MAX } else { NAMERS_MAX }
 }
 

@@ -31,7 +31,7 @@ pub(in crate::publish) fn reassign_reused_uuids(
         };
 
         // Judging by the ids in it, is this a version of that bundle? If not, it gets a UUID of its own.
-        if is_version_of(&content, first_content) {
+        if share_at_least_half_ids(&content, first_content) {
             uuids.push(uuid);
         } else {
             uuids.push(derive_uuid(secret, &uuid, &content));
@@ -58,7 +58,7 @@ fn derive_uuid(secret: &[u8; 32], reused: &ObjectUuid, content: &BTreeSet<Object
 }
 
 /// Whether two bundles are versions of each other: half of the smaller one's ids are in both. Unrelated bundles may share a few.
-fn is_version_of(new: &BTreeSet<ObjectUuid>, old: &BTreeSet<ObjectUuid>) -> bool {
+fn share_at_least_half_ids(new: &BTreeSet<ObjectUuid>, old: &BTreeSet<ObjectUuid>) -> bool {
     let common = new.intersection(old).count();
     new == old || (common > 0 && 2 * common >= new.len().min(old.len()))
 }

@@ -105,7 +105,7 @@ impl<'s> StixLookup<'s> {
     }
 
     /// Adds a document of the request, in place of any stored version.
-    pub(crate) fn add_unstored(
+    pub(crate) fn add_request_document(
         &mut self,
         uuid: ObjectUuid,
         content: Arc<OpenedStixDocument>,
@@ -174,14 +174,16 @@ impl<'s> StixLookup<'s> {
 
             match stored.remove(&link) {
                 // No stored document has this link.
-                None => self.visit_each(unstored, except, visit_link)?,
+                None => self.visit_live_documents_except(unstored, except, visit_link)?,
 
                 // Few have it, and the index has listed them.
-                Some(Some(few)) => self.visit_each(unstored.chain(few.into_iter().map(Ok)), except, visit_link)?,
+                Some(Some(few)) => {
+                    self.visit_live_documents_except(unstored.chain(few.into_iter().map(Ok)), except, visit_link)?
+                }
                 // There are too many to list, so scan them only as far as the visitor wants.
                 Some(None) => {
                     let scan = catalog.scan_documents_with_link(link)?.map(|record| Ok(record?.object.uuid));
-                    self.visit_each(unstored.chain(scan), except, visit_link)?;
+                    self.visit_live_documents_except(unstored.chain(scan), except, visit_link)?;
                 }
             }
         }
@@ -265,17 +267,19 @@ impl<'s> StixLookup<'s> {
         for (variant, term) in stored.iter().enumerate() {
             let documents =
                 service.catalog.scan_stix_with_term(*term)?.map(|record| record.map(|record| record.object.uuid));
-            self.visit_each(documents, except, |holder| visit(variant, holder))?;
+            self.visit_live_documents_except(documents, except, |holder| visit(variant, holder))?;
         }
 
         // The variants in the request's own documents are numbered after the stored ones.
         for (variant, documents) in (stored.len()..).zip(unstored) {
-            self.visit_each(documents.iter().copied().map(Ok), except, |holder| visit(variant, holder))?;
+            self.visit_live_documents_except(documents.iter().copied().map(Ok), except, |holder| {
+                visit(variant, holder)
+            })?;
         }
         Ok(())
     }
 
-    fn visit_each(
+    fn visit_live_documents_except(
         &mut self,
         documents: impl Iterator<Item = Result<ObjectUuid, StoreError>>,
         except: &ObjectUuid,

@@ -28,7 +28,7 @@ use cresset_protocol::object::cti::CtiObject;
 
 pub(crate) use cache::PropagationState;
 pub(in crate::publish) use identity::reassign_reused_uuids;
-pub(in crate::publish) use resent::renumber_resent;
+pub(in crate::publish) use resent::renumber_resubmitted_documents;
 pub(in crate::publish) use rows::record_self_marked_objects;
 
 use super::{marking, matchable};
@@ -38,14 +38,14 @@ use cache::OpenedStixDocument;
 use lookup::StixLookup;
 
 /// Whether the documents of a format depend on each other.
-pub(in crate::publish) fn applies_to_format(format: &dyn Format) -> bool {
+pub(in crate::publish) fn format_has_cross_document_dependencies(format: &dyn Format) -> bool {
     format.media_type() == STIX_MEDIA_TYPE
 }
 
 impl Publisher {
     /// Whether documents of a format are stored even if no other hub gets them.
-    pub fn stores_unreleased(&self, media_type: &str) -> bool {
-        applies_to_format(self.find_format(Some(media_type)))
+    pub fn stores_format_without_recipients(&self, media_type: &str) -> bool {
+        format_has_cross_document_dependencies(self.find_format(Some(media_type)))
     }
 
     /// A normalised STIX document, marked as it would be for a release after the stored documents in `without` are withdrawn.
@@ -118,7 +118,7 @@ pub(in crate::publish) fn parse_and_mark_with_lookup(
 
 fn add_to_lookup(lookup: &mut StixLookup<'_>, document: &[u8], object: &CtiObject) -> Result<(), PublishError> {
     let graph = Graph::of(&object.units).with_label_of(document);
-    Ok(lookup.add_unstored(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))?)
+    Ok(lookup.add_request_document(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))?)
 }
 
 /// Works out the handling rules (markings) for each part of one STIX document, given as raw bytes and `parsed`.
@@ -133,7 +133,7 @@ fn mark_document(
     let service = lookup.service;
 
     // Note, before anything is inherited, whether it allows other hubs to query its values (private matching).
-    let is_matchable = matchable::is_marked(&parsed.object);
+    let is_matchable = matchable::has_private_matching_purpose(&parsed.object);
 
     // Inherit from related documents. If the hub itself is marking a stored document again, `cause` is the document
     // whose change triggered that.

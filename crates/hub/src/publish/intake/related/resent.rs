@@ -14,14 +14,14 @@ use super::lookup::open_stored_document;
 use crate::catalog::VERSION_STEP;
 use crate::order::EventAmendments;
 use crate::publish::intake::matchable;
-use crate::publish::intake::numbering::is_numbered_here;
+use crate::publish::intake::numbering::was_version_assigned_locally;
 use crate::publish::{PublishError, Publisher};
 use crate::review;
 
 /// Adjusts the version numbers of STIX documents that are submitted again. The same file can get different handling
 /// rules than last time, for example after an upgrade, but a published version cannot change. Returns the documents
 /// in `native`, with new numbers where they need them.
-pub(in crate::publish) fn renumber_resent(
+pub(in crate::publish) fn renumber_resubmitted_documents(
     service: &Publisher,
     native: Vec<u8>,
     amendments: &mut EventAmendments,
@@ -93,7 +93,7 @@ fn renumber_document(
     // bundles by content, gave it this very version. Older software applied the publisher's label to different
     // objects.
     let is_same_file = Graph::of(&units).has_objects_of(&stored.graph)
-        || (version == newest && is_numbered_here(service, &uuid, version)?);
+        || (version == newest && was_version_assigned_locally(service, &uuid, version)?);
     // Resubmitting a file must not release content that a reviewer decided to keep at this hub.
     if !is_same_file || review::is_reviewed(&service.review, &uuid, newest)? {
         return Ok(None);

@@ -190,8 +190,8 @@ impl<'a> ImportFilter<'a> {
     ) -> Option<String> {
         let mut situation = situation.clone();
         if !self.is_bridge() {
-            self.assume_senders_rights(&mut class, &mut situation, origin);
-        } else if let Some(objection) = find_bridge_objection(&class) {
+            self.apply_sender_access_rights(&mut class, &mut situation, origin);
+        } else if let Some(objection) = find_bridge_denial_reason(&class) {
             return Some(objection);
         }
 
@@ -207,7 +207,12 @@ impl<'a> ImportFilter<'a> {
     }
 
     /// Assumes the sender's memberships: it holds the unit, so it is in the unit's groups or owns it.
-    fn assume_senders_rights(&self, class: &mut MarkingClass, situation: &mut DecisionContext, origin: &HubPrincipal) {
+    fn apply_sender_access_rights(
+        &self,
+        class: &mut MarkingClass,
+        situation: &mut DecisionContext,
+        origin: &HubPrincipal,
+    ) {
         class.groups.take_if(|groups| groups.is_empty());
         situation.own_groups = class.groups.clone().unwrap_or_default();
         if origin.hub == self.source.sender {
@@ -310,7 +315,7 @@ fn build_unknown_role_marking() -> Result<Marking, ImportRejection> {
 }
 
 /// Why units of a class may not cross a bridge, whatever policy says.
-fn find_bridge_objection(class: &MarkingClass) -> Option<String> {
+fn find_bridge_denial_reason(class: &MarkingClass) -> Option<String> {
     if class.identifier_role != IdentifierRole::Attacker || class.held.is_some() {
         return Some("only identifiers of attackers cross a bridge".to_owned());
     }

@@ -156,7 +156,7 @@ async fn stricter_options_name_the_publish_that_stays_on_hold() {
     let hub = TestHub::start(|_| ()).await;
     let file = event(1, 100, "tlp:amber", "tlp:amber");
     publish(&hub, &file, json!({ "to": "EE,LU", "hold_s": 600 })).await;
-    let undo = format!("`cresset publish undo {}`", hub.services.publisher.list_held().unwrap()[0].0.0);
+    let undo = format!("`cresset publish undo {}`", hub.services.publisher.list_held_publishes().unwrap()[0].0.0);
 
     for (query, is_stricter) in [
         (json!({ "to": "EE,LU", "dry_run": true }), false),

@@ -34,16 +34,26 @@ impl MarkingAnswers {
 
     /// Stores the answers, which apply from now on.
     pub fn save(&self, service: &Publisher) -> Result<(), ServiceError> {
-        Ok(self.0.iter().try_for_each(|(definition, tlp)| rows::set_answer(&service.store, definition, Some(*tlp)))?)
+        Ok(self
+            .0
+            .iter()
+            .try_for_each(|(definition, tlp)| rows::set_reviewed_marking_tlp(&service.store, definition, Some(*tlp)))?)
     }
 
     /// Removes the answers after the corrected document was rejected.
     pub fn discard(&self, service: &Publisher) -> Result<(), ServiceError> {
-        Ok(self.0.iter().try_for_each(|(definition, _)| rows::set_answer(&service.store, definition, None))?)
+        Ok(self
+            .0
+            .iter()
+            .try_for_each(|(definition, _)| rows::set_reviewed_marking_tlp(&service.store, definition, None))?)
     }
 
     /// Publishes the documents that were waiting for these answers, except `answered`. Blocks.
-    pub fn release_waiting(&self, service: &Publisher, answered: &ObjectUuid) -> Result<(), ServiceError> {
+    pub fn publish_documents_awaiting_answers(
+        &self,
+        service: &Publisher,
+        answered: &ObjectUuid,
+    ) -> Result<(), ServiceError> {
         self.0.iter().try_for_each(|(definition, _)| propagate::propagate_review_answer(service, *definition, answered))
     }
 }

@@ -79,7 +79,7 @@ pub(in crate::publish) fn propagate_after_release(service: &Publisher, before: C
     // The documents are published by now, so a failure is only a warning.
     for object in response.objects.iter_mut().filter(|object| object.release.is_some()) {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
-        let warning = match propagate_live_version(service, &uuid, scope) {
+        let warning = match propagate_markings_of_live_version(service, &uuid, scope) {
             Ok(changed) if changed.is_empty() => continue,
             Ok(changed) => {
                 format!("it changes stored STIX objects; published again: {}", format_document_list(&changed))
@@ -130,7 +130,7 @@ fn list_stored_versions_unless_concurrent(
     Some(stored)
 }
 
-fn propagate_live_version(
+fn propagate_markings_of_live_version(
     service: &Publisher,
     uuid: &ObjectUuid,
     scope: PropagationScope,

@@ -23,7 +23,7 @@ pub(crate) fn find_views_to_supersede(
     if let Some(logged) = SupersededScope::load_logged(&service.store, &service.log.id, &scope.uuid)?
         && logged.here <= scope.here
     {
-        copies.retain(|copy| scope.may_need_more_leaves(&logged, copy.object.version));
+        copies.retain(|copy| scope.supersedes_version_more_widely(&logged, copy.object.version));
     }
 
     let mut views = Vec::new();
@@ -44,7 +44,7 @@ fn has_supersession_or_withdrawal(store: &Store, view: &NodeHash) -> Result<bool
     }
 
     for class in WithdrawReason::ALL {
-        if store.publish_state(&supersession::withdrawal_key(view, class))?.is_some() {
+        if store.publish_state(&supersession::withdrawal_idempotency_key(view, class))?.is_some() {
             return Ok(true);
         }
     }
@@ -67,7 +67,10 @@ pub(crate) fn build_supersession_leaves(
 }
 
 /// The leaves to append together with a version, so that no crash or restore can separate them from it.
-pub(crate) fn build_leaves_for_plan(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<NewLeaf>, StoreError> {
+pub(crate) fn build_supersession_leaves_for_plan(
+    service: &Publisher,
+    planned: &PlannedPublish,
+) -> Result<Vec<NewLeaf>, StoreError> {
     let newest =
         planned.superseded.as_ref().and_then(|superseded| superseded.views.chunks(VIEWS_WITH_VERSION_MAX).next());
     build_supersession_leaves(service, newest.unwrap_or_default())
@@ -102,7 +105,7 @@ pub(crate) fn journal_supersession(
         && waiting.is_none();
     let leaves = if is_complete { Leaves::Signed } else { Leaves::Outstanding };
 
-    let result = journal_scope(service, scope.clone(), leaves);
+    let result = journal_superseded_scope(service, scope.clone(), leaves);
     if result.is_err() {
         // Keep it in memory, and wake that task to try again.
         unjournaled.insert(scope.uuid, scope);
@@ -115,7 +118,7 @@ pub(crate) fn journal_supersession(
 pub(crate) fn retry_journaling(service: &Publisher) -> Result<(), StoreError> {
     let mut unjournaled = service.unjournaled.lock();
     while let Some(waiting) = unjournaled.first_entry() {
-        journal_scope(service, waiting.get().clone(), Leaves::Outstanding)?;
+        journal_superseded_scope(service, waiting.get().clone(), Leaves::Outstanding)?;
         waiting.remove();
     }
     Ok(())
@@ -128,7 +131,7 @@ enum Leaves {
     Outstanding,
 }
 
-fn journal_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
+fn journal_superseded_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
     let store = &service.store;
     let earlier = SupersededScope::load_decided(store, &scope.uuid)?;
     if let Some(earlier) = &earlier {

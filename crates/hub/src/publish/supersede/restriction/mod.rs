@@ -7,7 +7,7 @@ mod comparison;
 mod leaves;
 mod scope;
 
-pub(in crate::publish) use leaves::{build_leaves_for_plan, journal_supersession};
 pub(crate) use leaves::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
+pub(in crate::publish) use leaves::{build_supersession_leaves_for_plan, journal_supersession};
 pub(crate) use scope::attach_supersession_preview;
 pub(in crate::publish) use scope::set_superseded_views;

@@ -70,7 +70,7 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
     }
 
     // End the views that went to the hubs which lose something.
-    let scope = successor.build_scope(effect, version);
+    let scope = successor.build_superseded_scope(effect, version);
     let views = find_views_to_supersede(service, &scope)?;
 
     // If no view is left to end and our own copy is hidden already, there is nothing to do.
@@ -133,7 +133,11 @@ impl EarlierRelease {
     }
 
     /// Stands in for a lost decision table: each of `hubs` may have all of the copy. `None` if the copy is unreadable too.
-    fn assume_from_copy(catalog: &Catalog, copy: &ObjectRecord, hubs: &[HubId]) -> Result<Option<Self>, StoreError> {
+    fn estimate_from_stored_copy(
+        catalog: &Catalog,
+        copy: &ObjectRecord,
+        hubs: &[HubId],
+    ) -> Result<Option<Self>, StoreError> {
         let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
         let classes = BTreeSet::from_iter(view.units().markings().map(MarkingClass::from));
         let numbers = BTreeMap::from_iter(classes.iter().zip(0u32..));
@@ -203,7 +207,7 @@ impl<'a> Successor<'a> {
     }
 
     /// Says at which hubs the versions up to `version` are superseded, given what the planned one takes away.
-    fn build_scope(&self, effect: Effect, version: ObjectVersion) -> SupersededScope {
+    fn build_superseded_scope(&self, effect: Effect, version: ObjectVersion) -> SupersededScope {
         // A hub that missed the previous version may hold the same content in an older one.
         let Effect { is_stricter, holders, mut hubs, mut direct, .. } = effect;
         let others = self.planned.plan.hubs.iter().map(|hub| hub.hub).filter(|hub| !holders.contains(hub));
@@ -238,7 +242,7 @@ impl<'a> Successor<'a> {
         if releases.is_empty() {
             // A restore has lost the decision tables, so assume that any hub may have all of the copy.
             let hubs = Vec::from_iter(self.planned.plan.hubs.iter().map(|hub| hub.hub));
-            match EarlierRelease::assume_from_copy(self.catalog, copy, &hubs)? {
+            match EarlierRelease::estimate_from_stored_copy(self.catalog, copy, &hubs)? {
                 Some(release) => releases.push(release),
                 None => effect.hubs.extend(hubs),
             }

@@ -25,7 +25,7 @@ pub(in crate::file_intake::list) fn infer_columns(
     feeds::mark_range_and_contact_columns(&mut columns, sample);
     mark_type_and_valueless_columns(&mut columns, sample);
     reclassify_non_indicator_host_columns(&mut columns, sample);
-    apply_choices(&mut columns, choices)?;
+    apply_operator_column_choices(&mut columns, choices)?;
 
     let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
     if !columns.iter().any(is_main) {
@@ -71,7 +71,7 @@ fn has_text_without_values(sample: &[Vec<String>], index: usize) -> bool {
 }
 
 /// Applies the operator's `--column` options. For each column, the last one wins.
-fn apply_choices(columns: &mut [Column], choices: &[ColumnChoice]) -> Result<(), IntakeError> {
+fn apply_operator_column_choices(columns: &mut [Column], choices: &[ColumnChoice]) -> Result<(), IntakeError> {
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.matches_column(at + 1, &column.header)) else {
             continue;

@@ -15,7 +15,7 @@ pub(super) use document::DecodedFile;
 pub(crate) use document::ListFileKind;
 
 use super::cell::sanitise_and_shorten_name;
-use super::labels::find_sign_in_other_code_page;
+use super::labels::describe_restriction_hidden_by_encoding;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::formats::extract::mail::{self, MimePartRole};
 use crate::formats::extract::{
@@ -111,7 +111,7 @@ impl Decoder {
         self.check_limits()?;
 
         let mut document = decoded.unwrap_or_else(|error| {
-            self.hold_for_unreadable_part(name, &error);
+            self.require_review_for_unreadable_part(name, &error);
             DecodedFile::default()
         });
 
@@ -142,7 +142,7 @@ impl Decoder {
         }
     }
 
-    fn hold_for_unreadable_part(&mut self, name: &str, cause: &dyn std::fmt::Display) {
+    fn require_review_for_unreadable_part(&mut self, name: &str, cause: &dyn std::fmt::Display) {
         self.holds.push(format!("`{}` cannot be read ({cause})", sanitise_and_shorten_name(name)));
     }
 
@@ -177,7 +177,7 @@ impl Decoder {
     fn decode_html_or_lines(&mut self, text: String) -> Result<DecodedFile, IntakeError> {
         let mut document = DecodedFile::default();
         if html::is_html(&text) {
-            self.hold_if_struck_out(&text);
+            self.require_review_if_strikethrough(&text);
             let html = html::extract_text(&text).map_err(|reason| unreadable_error("HTML", reason))?;
             document.add_visible_sheet("", html.text);
             document.add_hidden_text(html.hidden);
@@ -201,7 +201,7 @@ impl Decoder {
     }
 
     /// Authors strike out wrong values, which the extracted text would still contain.
-    fn hold_if_struck_out(&mut self, html: &str) {
+    fn require_review_if_strikethrough(&mut self, html: &str) {
         let html = html.to_ascii_lowercase();
         if ["<s>", "<s ", "<strike", "<del>", "<del "].iter().any(|tag| html.contains(tag)) {
             self.holds.push("it has struck-out text".to_owned());
@@ -215,7 +215,7 @@ impl Decoder {
             Some(legacy) => {
                 let code_page =
                     self.code_page.or(declared).unwrap_or_else(|| self.detect_and_report_code_page(&legacy));
-                self.holds.extend(find_sign_in_other_code_page(&legacy, code_page));
+                self.holds.extend(describe_restriction_hidden_by_encoding(&legacy, code_page));
                 code_page.decode(bytes).into()
             }
         };
@@ -357,8 +357,10 @@ impl Decoder {
             }
 
             // A part that cannot be read may have a label such as TLP:RED, so a person must review the list.
-            (Err(reason), _) => self.hold_for_unreadable_part(name, &reason),
-            (Ok(bytes), _) if is_binary(&bytes) => self.hold_for_unreadable_part(name, &ExtractionError::Binary),
+            (Err(reason), _) => self.require_review_for_unreadable_part(name, &reason),
+            (Ok(bytes), _) if is_binary(&bytes) => {
+                self.require_review_for_unreadable_part(name, &ExtractionError::Binary)
+            }
 
             // Everything else is text, plain or HTML.
             (Ok(bytes), role) => {
@@ -384,7 +386,7 @@ impl Decoder {
         markup: &str,
         document: &mut DecodedFile,
     ) -> Result<String, IntakeError> {
-        self.hold_if_struck_out(markup);
+        self.require_review_if_strikethrough(markup);
         let html = html::extract_text(markup).map_err(|reason| unreadable_error("mail", reason))?;
         document.add_hidden_text(html.hidden);
         Ok(html.text)

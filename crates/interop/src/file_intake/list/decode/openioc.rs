@@ -32,9 +32,9 @@ pub(super) fn convert_terms_to_table(root: &XmlElement) -> Result<RecordTable<5>
 
     let mut left_out = root.self_and_descendants().filter(|element| element.name == "IndicatorItem").count();
     let mut substrings = 0;
-    for term in list_sufficient_terms(root) {
+    for term in list_standalone_match_terms(root) {
         let Some(kind) = find_indicator_type(term) else { continue };
-        let Some(is_exact) = parse_exactness(term, kind) else { continue };
+        let Some(is_exact) = parse_exact_or_substring_condition(term, kind) else { continue };
         left_out -= 1;
         substrings += usize::from(!is_exact);
 
@@ -49,16 +49,16 @@ pub(super) fn convert_terms_to_table(root: &XmlElement) -> Result<RecordTable<5>
 }
 
 /// Lists the terms of a document that are enough for a match by themselves.
-fn list_sufficient_terms(root: &XmlElement) -> Vec<&XmlElement> {
+fn list_standalone_match_terms(root: &XmlElement) -> Vec<&XmlElement> {
     let mut terms = Vec::new();
     for definition in root.children_named("definition").chain(root.children_named("criteria")) {
-        collect_sufficient_terms(definition, &mut terms);
+        collect_standalone_match_terms(definition, &mut terms);
     }
     terms
 }
 
 /// Whether a term matches a whole value rather than a substring. `None` for any other condition.
-fn parse_exactness(term: &XmlElement, kind: &str) -> Option<bool> {
+fn parse_exact_or_substring_condition(term: &XmlElement, kind: &str) -> Option<bool> {
     match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
         "is" => Some(true),
         "contains" => Some(kind == "hash"),
@@ -91,11 +91,11 @@ fn collect_metadata(root: &XmlElement, metadata: &mut Vec<TextFragment>) {
     }
 }
 
-fn collect_sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
+fn collect_standalone_match_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
     for child in parent.children.iter().filter(|child| !child.is_attribute_true("negate")) {
         match child.name.as_str() {
             "IndicatorItem" => terms.push(child),
-            "Indicator" if child.is_disjunction() => collect_sufficient_terms(child, terms),
+            "Indicator" if child.is_disjunction() => collect_standalone_match_terms(child, terms),
             _ => {}
         }
     }

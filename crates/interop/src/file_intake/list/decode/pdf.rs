@@ -48,7 +48,7 @@ fn append_line_with_continuations<'t>(
         *expects_sha256 = is_sha256_context(line, *expects_sha256);
         joined.push_str(line);
 
-        let continuation = take_continuations(line, lines, *expects_sha256);
+        let continuation = take_lines_continuing_last_word(line, lines, *expects_sha256);
         let Some((end, middle)) = continuation.split_last() else { return line };
 
         joined.extend(middle.iter().copied());
@@ -68,7 +68,7 @@ fn strip_whitespace_and_bullets(line: &str) -> &str {
 }
 
 /// Takes the lines that continue the last word of `line`, if there are any.
-fn take_continuations<'t>(
+fn take_lines_continuing_last_word<'t>(
     line: &'t str,
     lines: &mut (impl Iterator<Item = &'t str> + Clone),
     expects_sha256: bool,
@@ -76,7 +76,7 @@ fn take_continuations<'t>(
     let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
     let following = lines.clone().take(WRAPPED_LINES_MAX);
     let count = count_hash_continuations(last_word, following.clone(), expects_sha256)
-        .unwrap_or_else(|| count_address_continuations(last_word, following));
+        .unwrap_or_else(|| count_url_continuation_lines(last_word, following));
     lines.take(count).collect()
 }
 
@@ -159,12 +159,12 @@ fn is_hex(word: &str) -> bool {
 }
 
 /// The number of following lines that continue a URL or a host name.
-fn count_address_continuations<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
+fn count_url_continuation_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
     let is_url = start.contains("//") || start.contains("[.]") && start.contains('/');
     let mut previous = start;
     let mut count = 0;
     for line in following {
-        if !continues_address(previous, line, is_url) {
+        if !continues_url_or_hostname(previous, line, is_url) {
             break;
         }
         previous = line;
@@ -173,7 +173,7 @@ fn count_address_continuations<'t>(start: &'t str, following: impl Iterator<Item
     count
 }
 
-fn continues_address(previous: &str, line: &str, is_url: bool) -> bool {
+fn continues_url_or_hostname(previous: &str, line: &str, is_url: bool) -> bool {
     let first_cell = line.split('\t').next().unwrap_or_default().trim_end();
     if first_cell.is_empty() || first_cell.contains("//") || previous.contains(char::is_whitespace) {
         return false;

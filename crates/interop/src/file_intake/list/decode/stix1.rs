@@ -202,7 +202,7 @@ impl<'e> Stix1PackageReader<'e> {
         properties.self_and_descendants().try_for_each(|field| self.count_element_against_limit(field))?;
 
         let [title, tlp, time, valid_until, to_ids] = details;
-        for (kind, field) in find_sufficient_fields(properties) {
+        for (kind, field) in find_standalone_indicator_fields(properties) {
             for value in list_exact_match_values(field) {
                 self.used.insert(properties);
                 self.records.add_row([kind, value, title, tlp, time, valid_until, to_ids])?;
@@ -265,7 +265,7 @@ fn is_xpath_for(path: &str, nodes: &str) -> bool {
 /// Returns the fields of a STIX 1 object that can serve as indicators by themselves, each with the name of its
 /// type. An object matches only if all of its fields do: from "a file named `a.exe` of 512 bytes", the name alone
 /// would match too much. So a field counts only if it is the only one, or is a hash that identifies the file.
-fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
+fn find_standalone_indicator_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
     let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
 
     // A hash identifies a file, whatever else the object says about it.

@@ -52,7 +52,7 @@ pub(super) fn split_messages(body: &str) -> impl Iterator<Item = ThreadMessage> 
 /// A quoted message begins with two headers in a row, or with a line such as "On …, X wrote:".
 fn begins_quoted_message(line: &str, next_line: Option<&str>) -> bool {
     let is_first_header = parse_header(line).is_some_and(|(name, _)| !has_word(OTHERS, &name));
-    (is_first_header && next_line.and_then(parse_header).is_some()) || is_attribution(line)
+    (is_first_header && next_line.and_then(parse_header).is_some()) || is_quote_attribution_line(line)
 }
 
 /// Begins a message with the headers in `first` and the lines after it.
@@ -81,7 +81,7 @@ fn parse_header(line: &str) -> Option<(String, &str)> {
 }
 
 /// `On 3 May 2026 at 10:15, Duty Officer wrote:`, or the same with an address in any language.
-fn is_attribution(line: &str) -> bool {
+fn is_quote_attribution_line(line: &str) -> bool {
     let line = line.trim_end();
     let names_author = line.contains('<') && line.contains('@')
         || ["wrote", "schrieb", "a écrit"].iter().any(|verb| line.contains(verb));

@@ -65,7 +65,7 @@ impl ListReader<'_> {
         signs: RestrictionSigns,
     ) -> Result<(), IntakeError> {
         let lone_cell = find_lone_cell(record);
-        let is_heading = lone_cell.is_some_and(|cell| is_heading_among_names(cell, &parsed, signs));
+        let is_heading = lone_cell.is_some_and(|cell| is_heading_misparsed_as_name(cell, &parsed, signs));
 
         if !parsed.row.entries.is_empty() && !is_heading {
             return self.add_table_row(cursor, record, parsed);
@@ -238,7 +238,7 @@ impl ListReader<'_> {
             |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.matches_column(at, &it.header));
         self.unused_choices.retain(|at| !choices.get(*at).is_some_and(is_used));
 
-        if !table.columns.iter().any(|column| column.meaning.has_values()) {
+        if !table.columns.iter().any(|column| column.meaning.is_indicator_value_column()) {
             let open =
                 table.columns.iter().filter(|column| column.decided_by == "unknown" && !column.header.is_empty());
             self.candidates = open.map(|column| format!("`{}`", escape_for_display(&column.header))).collect();
@@ -267,7 +267,7 @@ fn has_row_shape(table: &Table, line: &str) -> bool {
 }
 
 /// Whether a row's only cell, though parsed as a name, is a heading or footer: it has a label or is a sentence.
-fn is_heading_among_names(cell: &str, parsed: &TableRow, signs: RestrictionSigns) -> bool {
+fn is_heading_misparsed_as_name(cell: &str, parsed: &TableRow, signs: RestrictionSigns) -> bool {
     names_only_files_or_organisations(parsed) && (!ListLabels::from(signs).is_empty() || prose::is_sentence(cell))
 }
 

@@ -203,7 +203,7 @@ impl OdsSizeScanner {
             _ => {}
         }
 
-        if self.total_area().max(self.buffered + self.last_column) > CELLS_MAX {
+        if self.total_spanned_cell_count().max(self.buffered + self.last_column) > CELLS_MAX {
             return Err(too_many_cells_error());
         }
         if self.bytes > LIST_BYTES_MAX {
@@ -271,7 +271,7 @@ impl OdsSizeScanner {
     fn end_element(&mut self, name: &str) {
         match name {
             "table:table" => {
-                self.area = self.total_area();
+                self.area = self.total_spanned_cell_count();
                 self.sheet = None;
                 self.rows = 0;
                 self.last_filled_row = 0;
@@ -291,7 +291,7 @@ impl OdsSizeScanner {
         self.bytes = self.bytes.saturating_add(bytes.saturating_mul(copies));
     }
 
-    const fn total_area(&self) -> usize {
+    const fn total_spanned_cell_count(&self) -> usize {
         self.area.saturating_add(self.last_filled_row.saturating_mul(self.last_filled_column))
     }
 }

@@ -90,7 +90,7 @@ pub(super) fn validate_cvss_object(key: &str, object: &LocatedValue<'_>, report:
     check_score_members(key, object, report);
     check_scores(key, object, scores, report);
     for (property, metric, values) in base_properties.iter().chain(other_properties).chain(REQUIREMENTS) {
-        check_property(object, &vector, (property, metric, values), report);
+        check_property_matches_vector(object, &vector, (property, metric, values), report);
     }
 
     check_modified_properties(object, &vector, base_properties, report);
@@ -106,7 +106,12 @@ fn check_modified_properties(
     for (property, metric, values) in base_properties {
         let (initial, rest) = property.split_at(1);
         let modified = format!("modified{}{rest}", initial.to_uppercase());
-        check_property(object, vector, (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")), report);
+        check_property_matches_vector(
+            object,
+            vector,
+            (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")),
+            report,
+        );
     }
 }
 
@@ -164,7 +169,7 @@ fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: 
     }
 }
 
-fn check_property(
+fn check_property_matches_vector(
     object: &LocatedValue<'_>,
     vector: &str,
     (property, metric, values): (&str, &str, &str),

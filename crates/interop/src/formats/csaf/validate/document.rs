@@ -22,7 +22,7 @@ pub(super) fn run_mandatory_document_tests(root: &LocatedValue<'_>, report: &mut
 
     check_languages(&document, report);
     if let Some(category) = document.get("category") {
-        check_category(&category, report);
+        check_category_name_not_reserved(&category, report);
     }
 
     if report.is_csaf_2_1() {
@@ -52,7 +52,7 @@ fn check_languages(document: &LocatedValue<'_>, report: &mut ValidationReport) {
     }
 }
 
-fn check_category(category: &LocatedValue<'_>, report: &mut ValidationReport) {
+fn check_category_name_not_reserved(category: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = category.text();
     let profiles = || PROFILES.iter().take(if report.is_csaf_2_1() { PROFILES.len() } else { 4 });
     if text.strip_prefix("csaf_").is_some_and(|name| name == "base" || profiles().any(|it| *it == name)) {

@@ -59,7 +59,7 @@ impl<'a> ProductGroups<'a> {
         products.extend(composed.iter().filter_map(|composition| composition.get("full_product_name")));
 
         let product_ids = check_and_collect_product_ids(&products, report);
-        check_cycles(&composed, report);
+        report_circular_product_definitions(&composed, report);
         let groups = Self { groups: check_and_collect_groups(root, report), expansions: Cell::new(0) };
         groups.check_references(root, &composed, &product_ids, report);
         groups
@@ -76,7 +76,7 @@ impl<'a> ProductGroups<'a> {
         let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.find_all(path)).collect();
         let in_lists = REFERENCES.iter().flat_map(|path| root.find_all(path));
         let in_statements = statements.iter().flat_map(|statement| statement.find_all("product_ids/*"));
-        let in_compositions = composed.iter().flat_map(list_components);
+        let in_compositions = composed.iter().flat_map(list_component_product_references);
         for id in in_lists.chain(in_statements).chain(in_compositions) {
             let is_defined = product_ids.contains(&id.text());
             report.add_violation_unless(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
@@ -134,7 +134,7 @@ fn check_and_collect_groups<'a>(
     groups
 }
 
-fn list_components<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
+fn list_component_product_references<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
     COMPONENTS.iter().flat_map(|path| composed.find_all(path)).collect()
 }
 
@@ -241,7 +241,7 @@ fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut Validatio
     check_package_urls(helper, report);
     check_hash_algorithms(helper, report);
     if report.is_csaf_2_1() {
-        check_wildcards(helper, report);
+        check_one_wildcard_per_number(helper, report);
     }
 }
 
@@ -278,7 +278,7 @@ fn check_hash_algorithms(helper: &LocatedValue<'_>, report: &mut ValidationRepor
 }
 
 /// Checks that each number has at most one wildcard. Escaped backslashes and stars do not count.
-fn check_wildcards(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
+fn check_one_wildcard_per_number(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
         for number in helper.find_all(path) {
             let stars = number.text().replace("\\\\", "").replace("\\*", "").matches('*').count();
@@ -295,7 +295,7 @@ fn strip_purl_qualifiers(purl: &LocatedValue<'_>) -> String {
 }
 
 /// Finds products that are defined in terms of themselves, by topological sort: whatever remains depends on a cycle.
-fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
+fn report_circular_product_definitions(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let ids: Vec<_> = composed.iter().map(|composition| composition.text_at("full_product_name/product_id")).collect();
     let index_by_id: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
 
@@ -303,22 +303,24 @@ fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let mut dependents = HashMap::<usize, Vec<usize>>::new();
     let mut unresolved = Vec::new();
     for (index, product) in composed.iter().enumerate() {
-        let dependencies: Vec<_> =
-            list_components(product).iter().filter_map(|id| index_by_id.get(&*id.text()).copied()).collect();
+        let dependencies: Vec<_> = list_component_product_references(product)
+            .iter()
+            .filter_map(|id| index_by_id.get(&*id.text()).copied())
+            .collect();
         for dependency in &dependencies {
             dependents.entry(*dependency).or_default().push(index);
         }
         unresolved.push(dependencies.len());
     }
 
-    resolve_dependencies(dependents, &mut unresolved);
+    clear_acyclic_dependency_counts(dependents, &mut unresolved);
     for (product, count) in composed.iter().zip(unresolved) {
         report.add_violation_unless(count == 0, "6.1.3", product, "the definition of this product is circular");
     }
 }
 
 /// Resolves the products that wait for nothing, which lowers the counts of their dependents and may free them in turn.
-fn resolve_dependencies(mut dependents: HashMap<usize, Vec<usize>>, unresolved: &mut [usize]) {
+fn clear_acyclic_dependency_counts(mut dependents: HashMap<usize, Vec<usize>>, unresolved: &mut [usize]) {
     let mut ready: Vec<usize> = (0..unresolved.len()).filter(|index| unresolved.get(*index) == Some(&0)).collect();
     while let Some(index) = ready.pop() {
         for dependent in dependents.remove(&index).unwrap_or_default() {

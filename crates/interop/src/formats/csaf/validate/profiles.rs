@@ -90,13 +90,15 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
     impacts.retain(|threat| threat.text_at_equals("category", "impact"));
     impacts.extend(vulnerability.find_all("flags/*"));
     let unaffected = "product_status/known_not_affected/*";
-    for product in find_uncovered_products(vulnerability.find_all(unaffected), &impacts, tree) {
+    for product in find_products_without_statement(vulnerability.find_all(unaffected), &impacts, tree) {
         report.add_violation("6.1.27.9", &product, "no flag or impact statement names this product");
     }
 
     // An affected product needs a remediation.
     let actions = vulnerability.find_all("remediations/*");
-    for product in find_uncovered_products(vulnerability.find_all("product_status/known_affected/*"), &actions, tree) {
+    for product in
+        find_products_without_statement(vulnerability.find_all("product_status/known_affected/*"), &actions, tree)
+    {
         report.add_violation("6.1.27.10", &product, "no remediation names this product");
     }
 
@@ -124,14 +126,14 @@ fn check_vulnerability_ids<'a>(
     if ids.is_empty() {
         report.add_violation("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
     } else if ids.iter().all(|id| id.has_path("product_ids") || id.has_path("group_ids")) {
-        for product in find_uncovered_products(vulnerability.find_all("product_status/*/*"), &ids, tree) {
+        for product in find_products_without_statement(vulnerability.find_all("product_status/*/*"), &ids, tree) {
             report.add_violation("6.1.27.8", &product, "no vulnerability ID applies to this product");
         }
     }
 }
 
 /// Those `products` that none of the `statements` names, directly or through a group.
-fn find_uncovered_products<'a>(
+fn find_products_without_statement<'a>(
     mut products: Vec<LocatedValue<'a>>,
     statements: &[LocatedValue<'a>],
     tree: &ProductGroups<'a>,
@@ -147,7 +149,12 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
     forbid_member(root, "product_tree", "6.1.27.15", report);
 
     let notes = document.find_all("notes/*");
-    report.add_violation_unless(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
+    report.add_violation_unless(
+        notes.iter().any(is_description_note),
+        "6.1.27.14",
+        document,
+        "lacks a description note",
+    );
 
     let has_history = document.find_all("tracking/revision_history/*").len() >= 2;
     report.add_violation_unless(has_history, "6.1.27.16", document, "needs two or more revisions");
@@ -163,7 +170,7 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
     }
 }
 
-fn is_description(note: &LocatedValue<'_>) -> bool {
+fn is_description_note(note: &LocatedValue<'_>) -> bool {
     note.text_at_equals("category", "description")
 }
 
@@ -173,7 +180,7 @@ fn check_reasoning_note(document: &LocatedValue<'_>, notes: &[LocatedValue<'_>],
     let test = if is_withdrawn { "6.1.27.17" } else { "6.1.27.18" };
     let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
     let reasons: Vec<_> = notes.iter().filter(|note| note.text_at_equals("title", title)).collect();
-    if !matches!(reasons.as_slice(), [reason] if is_description(reason)) {
+    if !matches!(reasons.as_slice(), [reason] if is_description_note(reason)) {
         report.add_violation(test, document, format!("needs exactly one description note with the title `{title}`"));
     }
 }

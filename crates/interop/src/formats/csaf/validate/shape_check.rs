@@ -27,7 +27,7 @@ impl SchemaShape {
                     report.add_violation(test, node, format!("must be {description}"));
                 }
             }
-            Self::OneOf(choices) => check_choice(choices, test, node, report),
+            Self::OneOf(choices) => check_value_among_choices(choices, test, node, report),
             Self::Boolean => {
                 report.add_violation_unless(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
             }
@@ -67,7 +67,12 @@ impl SchemaShape {
 }
 
 /// Checks that a value is one of the space-separated `choices`.
-fn check_choice(choices: &str, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
+fn check_value_among_choices(
+    choices: &str,
+    test: &'static str,
+    node: &LocatedValue<'_>,
+    report: &mut ValidationReport,
+) {
     let is_listed = node.value.text().is_some_and(|text| choices.split(' ').any(|choice| choice == text));
     if !is_listed {
         report.add_violation(test, node, format!("must be one of {}", choices.replace(' ', ", ")));

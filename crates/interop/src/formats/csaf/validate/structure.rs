@@ -7,7 +7,7 @@ use super::syntax;
 const URI: SchemaShape = Matching(syntax::is_uri, "a URI");
 const TIME: SchemaShape = Changed(
     &Matching(syntax::is_time, "a time such as 2027-01-15T09:00:00Z"),
-    &Test("6.1.37", &Matching(syntax::is_strict_time, "a time such as 2027-01-15T09:00:00Z")),
+    &Test("6.1.37", &Matching(syntax::is_csaf_2_1_timestamp, "a time such as 2027-01-15T09:00:00Z")),
 );
 const VERSION: SchemaShape = Matching(syntax::is_version, "an integer or a semantic version, as a string");
 const LANGUAGE: SchemaShape = Matching(syntax::is_language_tag, "a language tag");
@@ -95,7 +95,7 @@ const HASHES: SchemaShape =
 const GENERIC_URI: SchemaShape = Object(0, &[required("namespace", URI), required("uri", URI)]);
 #[rustfmt::skip]
 const HELPER: SchemaShape = Object(1, &[
-    optional("cpe", Changed(&Matching(syntax::is_cpe_2_0, "a CPE"), &Matching(syntax::is_cpe_2_1, "a CPE"))),
+    optional("cpe", Changed(&Matching(syntax::is_csaf_2_0_cpe, "a CPE"), &Matching(syntax::is_csaf_2_1_cpe, "a CPE"))),
     optional("hashes", Changed(&List(&HASHES), &Set(1, &HASHES))), optional("model_numbers", DISTINCT_TEXTS),
     optional("purl", Matching(syntax::is_purl, "a package URL")).only_in_2_0(),
     optional("purls", Set(1, &Matching(syntax::is_lower_purl, "a package URL"))).only_in_2_1(),

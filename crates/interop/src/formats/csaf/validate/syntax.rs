@@ -62,11 +62,11 @@ macro_rules! cpe_component {
 use {cpe_2_3, cpe_component};
 
 /// Accepts trailing text after a CPE 2.3 name, as the CSAF 2.0 schema does. Published advisories rely on that.
-pub(super) fn is_cpe_2_0(text: &str) -> bool {
+pub(super) fn is_csaf_2_0_cpe(text: &str) -> bool {
     starts_with_cpe_parts(text) || is_cpe_uri(text)
 }
 
-pub(super) fn is_cpe_2_1(text: &str) -> bool {
+pub(super) fn is_csaf_2_1_cpe(text: &str) -> bool {
     has_cpe_parts(text) || is_cpe_uri(text)
 }
 
@@ -95,7 +95,7 @@ pub(super) fn is_time(text: &str) -> bool {
 }
 
 /// CSAF 2.1 demands capital `T` and `Z`, and forbids leap seconds.
-pub(super) fn is_strict_time(text: &str) -> bool {
+pub(super) fn is_csaf_2_1_timestamp(text: &str) -> bool {
     is_time(text) && !text.contains(['t', 'z', ' ']) && text.get(17..19) != Some("60")
 }
 

@@ -67,13 +67,13 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
 
         // Keep each product's status, such as "fixed", to compare it with the remediations below.
         let statuses = check_and_collect_statuses(vulnerability, report);
-        check_statements(vulnerability, tree, report);
+        check_remediations_flags_and_involvements(vulnerability, tree, report);
         check_metrics(vulnerability, report);
 
         // CSAF 2.1 added these tests.
         if report.is_csaf_2_1() {
             check_remediations(vulnerability, tree, &statuses, report);
-            check_times(vulnerability, released, is_clear, report);
+            check_vulnerability_date_order(vulnerability, released, is_clear, report);
             check_ssvc_targets(vulnerability, &tracking_id, vulnerabilities.len(), report);
         }
     }
@@ -125,7 +125,11 @@ fn check_and_collect_statuses<'a>(
 /// Checks three lists of a vulnerability in a CSAF advisory: remediations (what users can do), flags (why a product
 /// is not affected) and involvements (what each party has done). Each violation is reported under the number of its
 /// test in the standard. `tree` expands product groups to their products.
-fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
+fn check_remediations_flags_and_involvements<'a>(
+    vulnerability: &LocatedValue<'a>,
+    tree: &ProductGroups<'a>,
+    report: &mut ValidationReport,
+) {
     check_statements_name_products(vulnerability, report);
     check_one_flag_per_product(vulnerability, tree, report);
     check_unique_involvements(vulnerability, report);
@@ -243,7 +247,7 @@ const EXCLUSIVE: [&str; 2] = ["none_available", "optional_patch"];
 const FIXES: [&str; 3] = ["fix_planned", "no_fix_planned", "vendor_fix"];
 
 /// Whether two remediation categories cannot apply to the same product.
-fn are_contradictory(one: &str, other: &str) -> bool {
+fn are_remediation_categories_contradictory(one: &str, other: &str) -> bool {
     let is_either_exclusive = EXCLUSIVE.contains(&one) || EXCLUSIVE.contains(&other);
     let are_both_fixes = FIXES.contains(&one) && FIXES.contains(&other);
     one != other && (is_either_exclusive || are_both_fixes)
@@ -268,7 +272,7 @@ fn check_remediations<'a>(
 
         // Compare the category with the products' earlier ones, then remember it for later ones.
         let mut earlier = products.iter().filter_map(|product| categories_by_product.get(product)).flatten();
-        let fits_others = !earlier.any(|other| are_contradictory(category, other));
+        let fits_others = !earlier.any(|other| are_remediation_categories_contradictory(category, other));
         for product in products {
             categories_by_product.entry(product).or_default().insert(category);
         }
@@ -293,7 +297,7 @@ fn find_remediation_category(remediation: &LocatedValue<'_>) -> Option<&'static 
 /// Checks that a CSAF advisory does not report events from its own future: a vulnerability's times must be in
 /// order, and not after `released`, the time of the newest revision. A draft has no such time, and so no upper
 /// limit. `is_clear` says that the advisory is public (TLP:CLEAR).
-fn check_times(
+fn check_vulnerability_date_order(
     vulnerability: &LocatedValue<'_>,
     released: Option<Timestamp>,
     is_clear: bool,

@@ -93,9 +93,10 @@ impl Font {
             None => objects.get_resolved(members, b"Encoding"),
         };
         let base = base.and_then(|base| base.as_name().ok()).filter(|base| base.ends_with(b"Encoding"));
-        self.encoded = decode_codes(Object::Name(truncate_name(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
+        self.encoded =
+            build_code_to_text_table(Object::Name(truncate_name(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
         if let Some(encoding) = encoding {
-            self.apply_differences(sink, objects.get_items(encoding, b"Differences"))?;
+            self.apply_encoding_differences(sink, objects.get_items(encoding, b"Differences"))?;
         }
 
         sink.spend_budget(64 * ENTRY_COST)
@@ -118,7 +119,7 @@ impl Font {
     }
 
     /// Applies `/Differences`, in which a code is followed by the names of the glyphs from that code on.
-    fn apply_differences(&mut self, sink: &mut TextCollector, differences: &[Object]) -> Result<()> {
+    fn apply_encoding_differences(&mut self, sink: &mut TextCollector, differences: &[Object]) -> Result<()> {
         let mut code = 0usize;
         for item in differences.iter().take(DIFFERENCES_MAX) {
             match item {
@@ -209,7 +210,7 @@ impl Font {
 }
 
 /// Decodes the codes `0..=last`. `lopdf` gets only the encoding, so that it cannot follow references.
-fn decode_codes(encoding: Object, last: u8) -> Vec<String> {
+fn build_code_to_text_table(encoding: Object, last: u8) -> Vec<String> {
     let mut font = Dictionary::new();
     let document = Document::new();
     font.set("Type", "Font");
@@ -226,7 +227,7 @@ fn glyph_name_to_text(name: &[u8]) -> String {
     }
     let mut encoding = Dictionary::new();
     encoding.set("Differences", vec![Object::Integer(0), Object::Name(truncate_name(name))]);
-    decode_codes(Object::Dictionary(encoding), 0).concat()
+    build_code_to_text_table(Object::Dictionary(encoding), 0).concat()
 }
 
 fn truncate_name(name: &[u8]) -> Vec<u8> {

@@ -32,7 +32,7 @@ pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8]) -> Re
             let text = decode_text(&bytes).unwrap_or_default();
             let place = TextLocation::Property(String::new());
             let outcome = xml::collect_part_text(sink, &text, place, CellHandling::Read, &mut SharedStrings::default());
-            outcome.unwrap_or_else(|reason| sink.record_unread(reason));
+            outcome.unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {
             let bytes = objects::decode_stream(sink, stream)?;
             sink.read_embedded_file(&bytes);
@@ -54,7 +54,7 @@ fn collect_strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], o
     let is_untyped =
         |file: &Object| objects.resolve(file).as_stream().is_ok_and(|it| !it.dict.has_type(b"EmbeddedFile"));
     if members.has(b"XFA") || (key == b"EF" && members.iter().any(|(_, file)| is_untyped(file))) {
-        sink.record_unread(ExtractionError::Embedded);
+        sink.record_first_extraction_error(ExtractionError::Embedded);
     }
 
     members.iter().try_for_each(|(key, value)| collect_strings(sink, objects, key, value))

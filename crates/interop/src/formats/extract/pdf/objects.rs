@@ -143,7 +143,7 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
             Token::Keyword(b"obj") => open_object = last_two_numbers[0],
 
             // Stream data belongs to the object just read.
-            Token::Keyword(b"stream") => attach_stream(lexer, &mut objects)?,
+            Token::Keyword(b"stream") => attach_stream_to_last_object(lexer, &mut objects)?,
             Token::Keyword(_) => open_object = None,
             Token::Comment(text) => {
                 sink.push_within_budget(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?
@@ -155,7 +155,7 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
 }
 
 /// Reads a stream's content, and joins it with the last object, which must be the dictionary that describes it.
-fn attach_stream(lexer: &mut Lexer<'_>, objects: &mut Vec<(u32, Object)>) -> Result<()> {
+fn attach_stream_to_last_object(lexer: &mut Lexer<'_>, objects: &mut Vec<(u32, Object)>) -> Result<()> {
     let Some((number, Object::Dictionary(members))) = objects.pop() else { return Err(ExtractionError::Damaged) };
     let content = read_stream_content(lexer, members.get(b"Length").ok().and_then(to_integer))?;
     objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
@@ -190,7 +190,7 @@ pub(super) fn decode_stream(sink: &mut TextCollector, stream: &Stream) -> Result
         // The library gives nothing, and no error, for invalid Flate data.
         Ok(bytes) if !bytes.is_empty() || stream.content.len() < 32 => sink.spend_budget(bytes.len()).map(|()| bytes),
         failed => {
-            sink.record_unread(ExtractionError::Damaged);
+            sink.record_first_extraction_error(ExtractionError::Damaged);
             sink.spend_budget(if failed.is_err() { limit / 2 + 1 } else { 0 }).map(|()| Vec::new())
         }
     }

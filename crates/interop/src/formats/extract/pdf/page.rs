@@ -138,16 +138,16 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
     // Only the pages of the latest revision are the document's body.
     let current = objects.list_current_pages();
     for page in &current {
-        has_text |= reader.read_page_and_flag_scan(page)?.text;
-        reader.sink.mark_body(first_piece);
+        has_text |= reader.read_page_flagging_image_only(page)?.text;
+        reader.sink.mark_fragments_as_body(first_piece);
     }
 
     // A second visit adds no text, because each stream is read once.
     for page in list_all_pages(objects) {
-        has_text |= reader.read_page_and_flag_scan(page)?.text;
+        has_text |= reader.read_page_flagging_image_only(page)?.text;
     }
     if !has_text {
-        reader.sink.record_unread(ExtractionError::Image);
+        reader.sink.record_first_extraction_error(ExtractionError::Image);
     }
 
     // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
@@ -185,11 +185,11 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Reads a page. One with only images may be a scan, and is recorded as unread.
-    fn read_page_and_flag_scan(&mut self, page: &'r Dictionary) -> Result<DrawnContent> {
+    fn read_page_flagging_image_only(&mut self, page: &'r Dictionary) -> Result<DrawnContent> {
         let resources = find_page_resources(self.objects, page);
         let drawn = self.collect_page_text(self.objects.get_items(page, b"Contents"), resources)?;
         if drawn.image && !drawn.text {
-            self.sink.record_unread(ExtractionError::Image);
+            self.sink.record_first_extraction_error(ExtractionError::Image);
         }
         Ok(drawn)
     }
@@ -208,7 +208,7 @@ impl<'r> PdfPageReader<'r> {
                 Err(ExtractionError::TooLarge) if self.sink.inflated_left == 0 => {
                     return Err(ExtractionError::TooLarge);
                 }
-                Err(ExtractionError::TooLarge) => self.sink.record_unread(ExtractionError::TooLarge),
+                Err(ExtractionError::TooLarge) => self.sink.record_first_extraction_error(ExtractionError::TooLarge),
                 _ => self.sink.found.unread = unread_before,
             }
         }
@@ -227,7 +227,7 @@ impl<'r> PdfPageReader<'r> {
         });
         self.sink.push_within_budget(TextLocation::Body, std::mem::take(&mut self.text).trim_start())?;
         match outcome {
-            Err(ExtractionError::Damaged) => self.sink.record_unread(ExtractionError::Damaged),
+            Err(ExtractionError::Damaged) => self.sink.record_first_extraction_error(ExtractionError::Damaged),
             outcome => outcome?,
         }
         Ok(drawn)
@@ -344,7 +344,7 @@ impl<'r> PdfPageReader<'r> {
                 continue;
             };
             let Some(font) = &font else {
-                self.sink.record_unread(ExtractionError::Font);
+                self.sink.record_first_extraction_error(ExtractionError::Font);
                 break;
             };
             self.append_glyphs_and_advance(codes, font, canvas)?;
@@ -365,7 +365,7 @@ impl<'r> PdfPageReader<'r> {
             let is_mapped = font.append_text_for_code(code, &mut self.text);
             self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
             if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
-                self.sink.record_unread(ExtractionError::Font);
+                self.sink.record_first_extraction_error(ExtractionError::Font);
             }
             if self.text.len() > TEXT_BYTES_MAX {
                 return Err(ExtractionError::TooLarge);

@@ -78,15 +78,15 @@ fn consume_operand<'t>(
     names: &BTreeSet<&str>,
 ) -> Result<(), String> {
     if matches!(first, "1" | "any" | "all") && rest.next_if_eq(&"of").is_some() {
-        check_pattern(rest.next().unwrap_or_default(), names)
+        check_selection_pattern(rest.next().unwrap_or_default(), names)
     } else {
         check_selection_name(first, names)
     }
 }
 
 /// Checks the pattern in `1 of selection_*`.
-fn check_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
-    if !has_only_alphanumerics_or(pattern, "_*") {
+fn check_selection_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !has_only_alphanumerics_or_symbols(pattern, "_*") {
         let pattern = escape_for_display(pattern);
         return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
     }
@@ -102,13 +102,13 @@ fn check_selection_name(name: &str, names: &BTreeSet<&str>) -> Result<(), String
     if !names.contains(name) {
         return Err(format!("the condition names `{}`, which is not a selection", escape_for_display(name)));
     }
-    if !has_only_alphanumerics_or(name, "_-") {
+    if !has_only_alphanumerics_or_symbols(name, "_-") {
         return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", escape_for_display(name)));
     }
     Ok(())
 }
 
-fn has_only_alphanumerics_or(word: &str, marks: &str) -> bool {
+fn has_only_alphanumerics_or_symbols(word: &str, marks: &str) -> bool {
     word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
 }
 

@@ -57,7 +57,7 @@ fn check_log_source(source: &YamlNode) -> Result<(), RuleError> {
     Ok(())
 }
 
-fn check_one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {
+fn check_value_is_allowed(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {
     let is_known = node.text().is_some_and(|text| is_in_word_list(&text.to_ascii_lowercase(), words));
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
@@ -67,7 +67,7 @@ pub(super) fn parse_uuid(text: &str) -> Option<uuid::Uuid> {
     uuid::Uuid::try_parse(text).or_else(|_| uuid::Uuid::try_parse(&text.replace('-', ""))).ok()
 }
 
-fn check_id(node: &YamlNode) -> Result<(), RuleError> {
+fn check_id_is_uuid(node: &YamlNode) -> Result<(), RuleError> {
     ensure(node.is_string() && node.text().and_then(parse_uuid).is_some(), node, "`id` must be a UUID")
 }
 
@@ -104,9 +104,9 @@ fn check_metadata_value(key: &str, value: &YamlNode) -> Result<(), RuleError> {
         "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
             ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
         }
-        "id" => check_id(value)?,
-        "level" => check_one_of(value, key, LEVELS)?,
-        "status" => check_one_of(value, key, STATUSES)?,
+        "id" => check_id_is_uuid(value)?,
+        "level" => check_value_is_allowed(value, key, LEVELS)?,
+        "status" => check_value_is_allowed(value, key, STATUSES)?,
         "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
         "tags" => value.list_items_or_self().iter().try_for_each(check_tag)?,
         "related" => value.list_items_or_self().iter().try_for_each(check_relation)?,
@@ -121,14 +121,14 @@ fn check_tag(tag: &YamlNode) -> Result<(), RuleError> {
 }
 
 fn check_relation(related: &YamlNode) -> Result<(), RuleError> {
-    check_id(require_key(related, "id")?)?;
-    check_one_of(require_key(related, "type")?, "type", RELATIONS)
+    check_id_is_uuid(require_key(related, "id")?)?;
+    check_value_is_allowed(require_key(related, "type")?, "type", RELATIONS)
 }
 
 /// Checks the `correlation` section of a rule: its type, time span, optional keys and condition.
 fn check_correlation(section: &YamlNode) -> Result<(), RuleError> {
     let kind = require_key(section, "type")?;
-    check_one_of(kind, "type", CORRELATIONS)?;
+    check_value_is_allowed(kind, "type", CORRELATIONS)?;
     let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
 
     check_timespan(require_key(section, "timespan")?)?;

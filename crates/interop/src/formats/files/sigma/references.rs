@@ -11,7 +11,7 @@ use crate::values::labelling::escape_for_display;
 const FILTERS_MAX: usize = 8;
 
 /// Whether Python may parse a name as a UUID, which pySigma then looks up among the ids of all files.
-pub(in crate::formats::files) fn resembles_id(name: &str) -> bool {
+pub(in crate::formats::files) fn resembles_uuid(name: &str) -> bool {
     let digits = name.replace("urn:", "").replace("uuid:", "").replace(['{', '}', '-'], "");
     let is_digit = |c: char| c.is_ascii_hexdigit() || c.is_numeric() || c.is_whitespace() || "+_xX".contains(c);
     digits.chars().count() == 32 && digits.chars().all(is_digit)
@@ -104,7 +104,7 @@ impl RuleIndex {
     /// Marks `part` as unloadable if pySigma would not find the intended rule by this name.
     fn mark_unloadable_if_name_misresolves(&self, part: &mut FilePart, reference: &SigmaRuleName) {
         let SigmaRuleName { text, range } = reference;
-        if resembles_id(text) && !self.ids.contains(text) {
+        if resembles_uuid(text) && !self.ids.contains(text) {
             let cause = format!("pySigma treats the name `{}` as an id", escape_for_display(text));
             part.set_unloadable(RuleError::new(range.start, cause, "rename that rule"));
         }
@@ -145,7 +145,7 @@ impl RuleIndex {
 
 /// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
 pub(super) fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
-    let blocked_needs = count_needs_blocked_by_cycles(items);
+    let blocked_needs = count_dependencies_blocked_by_cycles(items);
     for (item, _) in items.iter_mut().zip(blocked_needs).filter(|(_, count)| *count > 0) {
         let fault = RuleError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
         item.part.set_unloadable(fault);
@@ -153,7 +153,7 @@ pub(super) fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
 }
 
 /// For each item, counts the dependencies that a topological sort never reaches: they are in a cycle or need one.
-fn count_needs_blocked_by_cycles(items: &[SigmaItem]) -> Vec<usize> {
+fn count_dependencies_blocked_by_cycles(items: &[SigmaItem]) -> Vec<usize> {
     let users = index_dependents(items.iter().map(|item| &item.part));
     let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
     let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();

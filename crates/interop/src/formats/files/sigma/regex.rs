@@ -163,7 +163,7 @@ fn parse_token(
 
         // A single character has size 1. A class such as `\d`, `[a-z]` or `.` counts for more.
         '\\' => Ok(item(if parse_escape(rest)?.is_some() { 1 } else { CLASS_SIZE })),
-        '[' => parse_class(rest).map(|()| item(CLASS_SIZE)),
+        '[' => parse_character_class(rest).map(|()| item(CLASS_SIZE)),
         '.' => Ok(item(CLASS_SIZE)),
         _ => Ok(item(1)),
     }
@@ -281,7 +281,7 @@ fn parse_octal_byte(first: char, rest: &mut RemainingChars<'_>) -> Option<u32> {
 }
 
 /// Parses a character class after `[`.
-fn parse_class(rest: &mut RemainingChars<'_>) -> Result<(), SigmaRegexError> {
+fn parse_character_class(rest: &mut RemainingChars<'_>) -> Result<(), SigmaRegexError> {
     rest.next_if_eq(&'^');
     loop {
         let first = parse_class_member(rest)?;

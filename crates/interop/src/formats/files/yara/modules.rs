@@ -31,6 +31,6 @@ pub(super) fn members_with_prefix(prefix: &str) -> impl Iterator<Item = (&'stati
 }
 
 /// Whether a path names a member, or anything that has members.
-pub(super) fn has_path(path: &str) -> bool {
+pub(super) fn is_known_member_path(path: &str) -> bool {
     members_with_prefix(path).any(|(rest, _)| rest.is_empty() || rest.starts_with(['.', '[', '{', '(']))
 }

@@ -109,11 +109,11 @@ pub(super) fn check_condition_regex(regex: &Regex, source: &str) -> Result<(), R
         at,
         "YARA rejects an empty group or an empty first alternative",
     )?;
-    if contains_node(&regex.ast, &has_excessive_count) {
+    if contains_node(&regex.ast, &exceeds_repetition_limit) {
         return Err(compile_error(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }
 
-    let has_open_start = regex.dot_all && classify_start(&regex.ast) == PatternStart::AnyLength;
+    let has_open_start = regex.dot_all && classify_pattern_start(&regex.ast) == PatternStart::AnyLength;
     ensure(!has_open_start, at, "YARA-X rejects an expression that begins with any number of any bytes")?;
     CompiledSize::from_node(&regex.ast).check_limits(at)
 }
@@ -142,7 +142,7 @@ fn has_empty_first_branch(node: &Node) -> bool {
     }
 }
 
-fn has_excessive_count(node: &Node) -> bool {
+fn exceeds_repetition_limit(node: &Node) -> bool {
     let Node::Repetition { kind, .. } = node else { return false };
     let (least, most) = repetition_bounds(kind);
     most.unwrap_or(least) > COUNT_MAX
@@ -199,13 +199,15 @@ enum PatternStart {
     AnyLength,
 }
 
-fn classify_start(node: &Node) -> PatternStart {
+fn classify_pattern_start(node: &Node) -> PatternStart {
     let widest = match node {
         Node::Dot => Some(PatternStart::AnyByte),
-        Node::Group(inner) => Some(classify_start(inner)),
-        Node::Concat(nodes) => nodes.iter().map(classify_start).take_while(|it| *it != PatternStart::Particular).max(),
-        Node::Alternation(nodes) => nodes.iter().map(classify_start).max(),
-        Node::Repetition { node, kind, .. } => Some(match classify_start(node) {
+        Node::Group(inner) => Some(classify_pattern_start(inner)),
+        Node::Concat(nodes) => {
+            nodes.iter().map(classify_pattern_start).take_while(|it| *it != PatternStart::Particular).max()
+        }
+        Node::Alternation(nodes) => nodes.iter().map(classify_pattern_start).max(),
+        Node::Repetition { node, kind, .. } => Some(match classify_pattern_start(node) {
             PatternStart::AnyByte if repetition_bounds(kind).1.is_none() => PatternStart::AnyLength,
             other => other,
         }),

@@ -3,7 +3,7 @@
 use super::tokens::{Token, YaraTokenKind, tokenise};
 
 /// Prepares a file for concatenation: closes an open comment, and replaces form feeds, which scanners reject.
-pub(in crate::formats::files) fn prepare_for_joining(text: &str) -> String {
+pub(in crate::formats::files) fn sanitise_for_concatenation(text: &str) -> String {
     let mut joinable = String::with_capacity(text.len());
     for token in tokenise(text, 0) {
         match (token.kind, token.text.strip_prefix("/*")) {

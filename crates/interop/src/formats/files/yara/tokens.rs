@@ -50,9 +50,9 @@ fn scan_token(rest: &str) -> Option<(YaraTokenKind, usize)> {
         [] => return None,
         [b'/', b'/', ..] => (YaraTokenKind::Comment, run(2, |byte| !b"\r\n".contains(byte))),
         [b'/', b'*', ..] => (YaraTokenKind::Comment, rest.get(2..)?.find("*/").map_or(rest.len(), |end| end + 4)),
-        [b'"', ..] => (YaraTokenKind::Literal, quoted_length(rest, b'"')),
+        [b'"', ..] => (YaraTokenKind::Literal, measure_quoted_literal(rest, b'"')),
         // YARA divides with a backslash, so any other slash begins a regular expression.
-        [b'/', ..] => (YaraTokenKind::Literal, run(quoted_length(rest, b'/'), |flag| b"is".contains(flag))),
+        [b'/', ..] => (YaraTokenKind::Literal, run(measure_quoted_literal(rest, b'/'), |flag| b"is".contains(flag))),
         [b'!', b'=', ..] | [b'.', b'.', ..] => (YaraTokenKind::Mark, 2),
         [b'$', ..] => {
             let name = run(1, is_word);
@@ -66,7 +66,7 @@ fn scan_token(rest: &str) -> Option<(YaraTokenKind, usize)> {
 }
 
 /// The length up to the closing quote, or to the end of the line if there is none.
-fn quoted_length(rest: &str, quote: u8) -> usize {
+fn measure_quoted_literal(rest: &str, quote: u8) -> usize {
     let mut is_escaped = false;
     let end = rest.bytes().skip(1).position(|byte| {
         let is_end = byte == b'\n' || (byte == quote && !is_escaped);

@@ -24,7 +24,7 @@ pub(super) fn type_check_condition(
     resolve: &dyn Fn(usize, &str) -> Option<YaraType>,
 ) -> Result<(), RuleError> {
     TypeChecker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }
-        .check_truth_value(condition)
+        .check_usable_as_boolean(condition)
 }
 
 struct TypeChecker<'r> {
@@ -138,7 +138,7 @@ impl TypeChecker<'_> {
     fn check_predicate(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
         match test {
             E::And(operands) | E::Or(operands) => {
-                operands.iter().try_for_each(|operand| self.check_truth_value(operand))
+                operands.iter().try_for_each(|operand| self.check_usable_as_boolean(operand))
             }
 
             // `$a`, `$a at 100` and `$a in (0..100)`.
@@ -215,7 +215,7 @@ impl TypeChecker<'_> {
         iterator: &ForIterator,
         body: &Expression,
     ) -> Result<(), RuleError> {
-        let types = self.infer_loop_types(iterator)?;
+        let types = self.infer_loop_variable_types(iterator)?;
         ensure(types.len() == variables.len(), at, "the loop has the wrong number of variables")?;
 
         let outer_locals = self.locals.len();
@@ -230,7 +230,7 @@ impl TypeChecker<'_> {
         Ok(())
     }
 
-    fn check_truth_value(&mut self, expression: &Expression) -> Result<(), RuleError> {
+    fn check_usable_as_boolean(&mut self, expression: &Expression) -> Result<(), RuleError> {
         let found = self.infer_expression_type(expression)?;
         if is_usable_as_boolean(&found) {
             Ok(())
@@ -285,17 +285,17 @@ impl TypeChecker<'_> {
         if self.loops > LOOPS_MAX {
             return Err(compile_error(body.span.start, format!("more than {LOOPS_MAX} loops are nested")));
         }
-        self.check_truth_value(body)?;
+        self.check_usable_as_boolean(body)?;
         self.loops -= 1;
         Ok(())
     }
 
     /// The types of a loop's variables. An unknown collection is assumed to be an array.
-    fn infer_loop_types(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
+    fn infer_loop_variable_types(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
         match iterator {
             ForIterator::Range { from, to } => self.check_range(from, to).map(|()| vec![YaraType::Integer(None)]),
             ForIterator::List(items) => Ok(vec![self.infer_item_type(items)?]),
-            ForIterator::Identifier(identifier) => self.infer_collection_types(identifier),
+            ForIterator::Identifier(identifier) => self.infer_collection_entry_types(identifier),
         }
     }
 
@@ -314,12 +314,12 @@ impl TypeChecker<'_> {
     }
 
     /// A module's array (`[]`) gives one loop variable. Its dictionary (`{}`) gives a key and a value.
-    fn infer_collection_types(&mut self, identifier: &Identifier) -> Result<Vec<YaraType>, RuleError> {
+    fn infer_collection_entry_types(&mut self, identifier: &Identifier) -> Result<Vec<YaraType>, RuleError> {
         match self.infer_identifier_type(identifier)? {
-            YaraType::Member(path) if modules::has_path(&format!("{path}[]")) => {
+            YaraType::Member(path) if modules::is_known_member_path(&format!("{path}[]")) => {
                 Ok(vec![YaraType::from_member_path(path + "[]")])
             }
-            YaraType::Member(path) if modules::has_path(&format!("{path}{{}}")) => {
+            YaraType::Member(path) if modules::is_known_member_path(&format!("{path}{{}}")) => {
                 Ok(vec![YaraType::Text, YaraType::from_member_path(path + "{}")])
             }
             YaraType::Unknown => Ok(vec![YaraType::Unknown]),
@@ -361,9 +361,9 @@ impl TypeChecker<'_> {
 
     /// Returns the type of `owner[index]`. In the paths of a module, `[]` marks an array and `{}` a dictionary.
     fn infer_subscript_type(&mut self, owner: YaraType, index: &Expression, at: usize) -> Result<YaraType, RuleError> {
-        let has_member = |path: &str, rest: &str| modules::has_path(&format!("{path}{rest}"));
+        let has_member = |path: &str, rest: &str| modules::is_known_member_path(&format!("{path}{rest}"));
         match owner {
-            YaraType::Unknown => self.check_truth_value(index).map(|()| YaraType::Unknown),
+            YaraType::Unknown => self.check_usable_as_boolean(index).map(|()| YaraType::Unknown),
             YaraType::Member(path) if has_member(&path, "[]") => {
                 self.check_and_evaluate_integer(index, 0).map(|_| YaraType::from_member_path(path + "[]"))
             }
@@ -394,7 +394,7 @@ impl TypeChecker<'_> {
 fn infer_field_type(owner: YaraType, name: &str, at: usize) -> Result<YaraType, RuleError> {
     match owner {
         YaraType::Unknown => Ok(YaraType::Unknown),
-        YaraType::Member(path) if modules::has_path(&format!("{path}.{name}")) => {
+        YaraType::Member(path) if modules::is_known_member_path(&format!("{path}.{name}")) => {
             Ok(YaraType::from_member_path(format!("{path}.{name}")))
         }
         other => {

@@ -19,12 +19,12 @@ impl IntakeError {
             }
             (fault, _) => format!("invalid JSON: {fault}"),
         };
-        Self::new(cause, choose_hint(error.fault, character, before)).with_position(text, error.offset)
+        Self::new(cause, choose_syntax_error_hint(error.fault, character, before)).with_position(text, error.offset)
     }
 }
 
 /// Says how to correct a syntax error at `character`, which follows the text `before`.
-fn choose_hint(fault: JsonErrorKind, character: Option<char>, before: &[u8]) -> &'static str {
+fn choose_syntax_error_hint(fault: JsonErrorKind, character: Option<char>, before: &[u8]) -> &'static str {
     match (fault, character) {
         (JsonErrorKind::End, _) => "the file is cut off; export or copy it again",
         (JsonErrorKind::Utf8, _) => {

@@ -54,7 +54,7 @@ fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     if let Err(error) = require_single_event(document) {
         return match &document.kind {
             Kind::Scalar => fail_at_value(&not_misp_error("it is a single value").to_string(), EXPORT_HINT, document),
-            Kind::Object(members) if is_manifest(members) => {
+            Kind::Object(members) if is_feed_manifest(members) => {
                 fail_at_value("it is the manifest of a MISP feed", "publish the feed's folder", document)
             }
             _ => fail_at_value(&error.to_string(), EXPORT_HINT, document),
@@ -105,6 +105,6 @@ fn is_event_index_entry(event: &Value<'_>) -> bool {
     counts_attributes || is_minimal || (event.get("EventTag").is_some() && event.get("id").is_some())
 }
 
-fn is_manifest(members: &[(std::borrow::Cow<'_, str>, Value<'_>)]) -> bool {
+fn is_feed_manifest(members: &[(std::borrow::Cow<'_, str>, Value<'_>)]) -> bool {
     members.first().is_some_and(|(key, line)| uuid::Uuid::try_parse(key).is_ok() && line.get("info").is_some())
 }

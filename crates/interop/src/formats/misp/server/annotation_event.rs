@@ -29,14 +29,18 @@ pub fn is_annotation_event(uuid: &ObjectUuid) -> bool {
 
 /// The UUID range of the annotation events about one event, or of all annotation events.
 pub fn annotation_events(about: Option<&ObjectUuid>) -> RangeInclusive<ObjectUuid> {
-    let bound =
-        |fill: u8| compose_uuid(about.map_or([fill; 5], |event| derive_five_byte_digest(&[&event.0])), [fill; 5]);
+    let bound = |fill: u8| {
+        compose_annotation_event_uuid(about.map_or([fill; 5], |event| derive_five_byte_digest(&[&event.0])), [fill; 5])
+    };
     bound(0)..=bound(u8::MAX)
 }
 
 /// The UUID of the annotation event of one organisation at one hub.
 pub fn annotation_event_uuid(about: &ObjectUuid, hub: &ObjectUuid, organisation: &ObjectUuid) -> ObjectUuid {
-    compose_uuid(derive_five_byte_digest(&[&about.0]), derive_five_byte_digest(&[&about.0, &hub.0, &organisation.0]))
+    compose_annotation_event_uuid(
+        derive_five_byte_digest(&[&about.0]),
+        derive_five_byte_digest(&[&about.0, &hub.0, &organisation.0]),
+    )
 }
 
 impl IndexEntry {
@@ -50,7 +54,7 @@ pub(super) fn annotated_event_uuid(uuid: &ObjectUuid, event: &Fields) -> Option<
     if is_annotation_event(uuid) { uuid_at(event, "extends_uuid") } else { None }
 }
 
-fn compose_uuid([e, f, g, h, i]: [u8; 5], [j, k, l, m, n]: [u8; 5]) -> ObjectUuid {
+fn compose_annotation_event_uuid([e, f, g, h, i]: [u8; 5], [j, k, l, m, n]: [u8; 5]) -> ObjectUuid {
     let [a, b, c, d] = PREFIX;
     ObjectUuid([a, b, c, d, e, f, VERSION_BYTE, g, VARIANT_BYTE, h, i, j, k, l, m, n])
 }

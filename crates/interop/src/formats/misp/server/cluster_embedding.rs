@@ -43,7 +43,7 @@ impl Revision {
         }
 
         let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
-        for_each_taggable(document, &mut |(kind, uuid), element| {
+        visit_event_and_attributes(document, &mut |(kind, uuid), element| {
             let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
             if let Some(galaxies) = embedder.build_updated_galaxies(element, &earlier_clusters) {
                 self.update(kind, uuid, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
@@ -57,7 +57,7 @@ type AttachedClusters = HashMap<(ElementKind, ObjectUuid), Vec<CustomCluster>>;
 
 fn find_attached_clusters(document: &[u8]) -> Result<AttachedClusters, ParseError> {
     let mut attached = AttachedClusters::new();
-    for_each_taggable(document, &mut |key, element| {
+    visit_event_and_attributes(document, &mut |key, element| {
         let tags: Vec<String> = tag_names(element).collect();
         for galaxy in read_galaxies(element).unwrap_or_default() {
             let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_relation_target();
@@ -89,7 +89,7 @@ impl ClusterEmbedder<'_> {
         let original = read_galaxies(element)?;
         let mut galaxies = original.clone();
         self.sync_clusters_with_tags(&tags, earlier, &mut galaxies);
-        self.embed_related(&tags, earlier, &mut galaxies);
+        self.embed_related_clusters(&tags, earlier, &mut galaxies);
         (galaxies != original).then_some(galaxies)
     }
 
@@ -115,7 +115,7 @@ impl ClusterEmbedder<'_> {
     }
 
     /// Adds the clusters that the tagged ones in `galaxies` relate to.
-    fn embed_related(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
+    fn embed_related_clusters(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
         let tagged = galaxies.iter().flat_map(read_custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
         let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.shareable_relations())).collect();
 
@@ -140,7 +140,7 @@ fn read_custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> 
 }
 
 /// Visits the event and each of its attributes.
-fn for_each_taggable(
+fn visit_event_and_attributes(
     document: &[u8],
     visit: &mut dyn FnMut((ElementKind, ObjectUuid), &Value<'_>),
 ) -> Result<(), ParseError> {

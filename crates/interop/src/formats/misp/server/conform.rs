@@ -18,7 +18,7 @@ use schema::{FieldRule, RecordSchema};
 /// Field of an element that holds its replaced values by key.
 pub(super) const ORIGINAL: &str = "x_original";
 
-pub(super) fn conform_event(event: &mut Fields) {
+pub(super) fn repair_event_for_clients(event: &mut Fields) {
     let timestamp = event.get("timestamp").and_then(timestamps::parse_event_time).unwrap_or_default();
     repair_element(event, RecordSchema::Event, timestamp);
     // Deleting an object deletes its attributes, as in MISP. Every reader then has one flag to look at.
@@ -173,9 +173,10 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         FieldRule::Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
         FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
         FieldRule::Required => FieldRepair::convert_to_text_or(value, Unusable),
-        FieldRule::Name => {
-            FieldRepair::accept_if_valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
-        }
+        FieldRule::Name => FieldRepair::accept_if_valid_or(
+            text.is_some_and(is_valid_template_name),
+            FieldRepair::replace_with("unknown"),
+        ),
         FieldRule::Base64 => FieldRepair::accept_if_valid_or(text.is_some_and(is_base64), Replaced(None)),
 
         // A model names the kind of element that a note or relationship refers to, such as `Attribute`.
@@ -226,7 +227,7 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
         },
         FieldRule::Seen if text.is_some_and(timestamps::is_portable_iso_8601) => Valid,
         FieldRule::Seen => Replaced(Some(timestamps::parse_event_time(value).map(timestamps::format_iso_time).into())),
-        FieldRule::LocalTime if text.is_some_and(timestamps::is_local_time) => Valid,
+        FieldRule::LocalTime if text.is_some_and(timestamps::is_datetime_without_offset) => Valid,
         FieldRule::LocalTime => {
             Replaced(timestamps::parse_event_time(value).map(|time| timestamps::format_without_offset(time).into()))
         }
@@ -283,7 +284,7 @@ fn record_original_value(element: &mut Fields, key: &str, original: Value) {
 }
 
 /// PyMISP looks for an object's template in a directory of that name.
-fn is_template_name(name: &str) -> bool {
+fn is_valid_template_name(name: &str) -> bool {
     (1..=255).contains(&name.len()) && !name.contains(['/', '\0'])
 }
 

@@ -143,8 +143,8 @@ fn find_missing_labels<'l>(
         // TLP 1.0 called CLEAR "white".
         let is_present =
             own_tags.contains(&label.as_str()) || (label == "tlp:clear" && own_tags.contains(&"tlp:white"));
-        let is_needed =
-            !is_inherited(label, event) || repeated.iter().any(|prefix| has_prefix_ignoring_case(label, prefix));
+        let is_needed = !is_inherited_or_default_label(label, event)
+            || repeated.iter().any(|prefix| has_prefix_ignoring_case(label, prefix));
         if is_needed && !is_present {
             missing.push(label.as_str());
         }
@@ -153,7 +153,7 @@ fn find_missing_labels<'l>(
 }
 
 /// Whether an element has a label from its event, or the event itself has it by default.
-fn is_inherited(label: &str, event: Option<&ElementLabels>) -> bool {
+fn is_inherited_or_default_label(label: &str, event: Option<&ElementLabels>) -> bool {
     match event {
         Some(event) => event.tags.iter().any(|tag| tag == label),
         None => label == DEFAULT_PAP,
@@ -168,7 +168,10 @@ fn list_label_prefixes_to_repeat(
 ) -> &'static [&'static str] {
     let has_own = |prefix: &str| {
         own_tags.iter().any(|name| has_prefix_ignoring_case(name, prefix))
-            || labels.tags.iter().any(|label| has_prefix_ignoring_case(label, prefix) && !is_inherited(label, event))
+            || labels
+                .tags
+                .iter()
+                .any(|label| has_prefix_ignoring_case(label, prefix) && !is_inherited_or_default_label(label, event))
     };
 
     // Clients prefer an element's own label to the event's, even if it is wider. Some drop the event's TLP for any

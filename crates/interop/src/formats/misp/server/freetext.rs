@@ -63,7 +63,7 @@ pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
         }
 
         // `invoice.pdf` has the form of a domain too.
-        Observable::Domain(name) if is_file_name(name.as_str(), word)? => {
+        Observable::Domain(name) if is_file_rather_than_host(name.as_str(), word)? => {
             word.clone_into(&mut value);
             ("filename", &[], PAYLOAD)
         }
@@ -87,7 +87,7 @@ pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
 }
 
 /// Tells a file from a host by its ending, or by defanging such as `[.]`. `None` if the name can be neither.
-fn is_file_name(name: &str, written: &str) -> Option<bool> {
+fn is_file_rather_than_host(name: &str, written: &str) -> Option<bool> {
     let (_, ending) = name.rsplit_once('.').filter(|(_, ending)| ending.len() > 1)?;
     let is_known_tld = !FILE_ENDINGS.contains(&ending) && (ending.len() == 2 || GENERIC_DOMAINS.contains(&ending));
     let is_defanged = written.contains(['[', '{', '(']);

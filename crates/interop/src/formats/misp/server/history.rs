@@ -113,7 +113,7 @@ impl EventHistory {
             self.level = level;
 
             if was_fetched {
-                remember_tags(&portion.fields, &mut self.event_tags, &mut self.names);
+                collect_interned_tag_names(&portion.fields, &mut self.event_tags, &mut self.names);
             }
             for list in DELETABLE {
                 members(&portion.fields, list)
@@ -230,7 +230,7 @@ impl EventHistory {
             document.add(portion)?;
         }
 
-        self.write_tombstones_until(CONTENT.len(), &mut next_list, &mut document)?;
+        self.write_tombstones_of_earlier_lists(CONTENT.len(), &mut next_list, &mut document)?;
         document.finish(beside)
     }
 
@@ -247,7 +247,7 @@ impl EventHistory {
         for (position, list) in CONTENT.into_iter().enumerate() {
             let Some(Value::Array(elements)) = portion.get_mut(list) else { continue };
             for mut element in std::mem::take(elements) {
-                self.write_tombstones_until(position + 1, next_list, document)?;
+                self.write_tombstones_of_earlier_lists(position + 1, next_list, document)?;
                 if let Value::Object(fields) = &mut element {
                     self.update_timestamp_and_add_removals(fields);
                 }
@@ -258,7 +258,7 @@ impl EventHistory {
     }
 
     /// Writes the tombstones of the lists in `CONTENT` from `next_list` to before `end`, and advances `next_list`.
-    fn write_tombstones_until(
+    fn write_tombstones_of_earlier_lists(
         &self,
         end: usize,
         next_list: &mut usize,
@@ -291,7 +291,7 @@ impl EventHistory {
 
         // A server keeps the tags that it has fetched, so a later version must remove them explicitly.
         if was_fetched && list == "Attribute" {
-            remember_tags(fields, &mut element.tags, &mut self.names);
+            collect_interned_tag_names(fields, &mut element.tags, &mut self.names);
         }
 
         // A MISP object contains elements of its own.
@@ -376,7 +376,7 @@ fn distribution_digit(element: &Fields) -> Option<u8> {
     scalar_to_string(element.get("distribution")).bytes().next()
 }
 
-fn remember_tags(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>>) {
+fn collect_interned_tag_names(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>>) {
     for name in tag_names(element).map(str::to_lowercase) {
         let shared = names.get(name.as_str()).cloned().unwrap_or_else(|| name.into());
         names.insert(shared.clone());

@@ -118,8 +118,8 @@ impl EventLabels {
             container: ElementLabels::from_marking(event),
             without_uuid: ElementLabels::from_marking(without_uuid),
             distinct: indices.keys().map(|marking| ElementLabels::from_marking(marking)).collect(),
-            by_uuid: map_to_indices(elements, &indices),
-            others: map_to_indices(others, &indices),
+            by_uuid: map_uuids_to_marking_indices(elements, &indices),
+            others: map_uuids_to_marking_indices(others, &indices),
         }
     }
 
@@ -143,7 +143,7 @@ fn merge_marking(markings: &mut HashMap<ObjectUuid, Marking>, uuid: ObjectUuid, 
     markings.insert(uuid, merged);
 }
 
-fn map_to_indices(
+fn map_uuids_to_marking_indices(
     markings: &HashMap<ObjectUuid, Marking>,
     indices: &BTreeMap<&Marking, usize>,
 ) -> HashMap<ObjectUuid, usize> {

@@ -155,7 +155,7 @@ impl ServedEvent {
         event.complete_event_fields(context, share.version, &markings);
         event.complete_elements(&markings);
         event.replace_source_element_ids();
-        conform::conform_event(&mut event.fields);
+        conform::repair_event_for_clients(&mut event.fields);
         Ok(event)
     }
 
@@ -277,7 +277,7 @@ impl ServedEvent {
             }
         }
 
-        label_reports(&mut self.fields, markings);
+        add_label_tags_to_reports(&mut self.fields, markings);
         nested_distribution::set_nested_distributions(&mut self.fields, markings);
     }
 }
@@ -308,7 +308,7 @@ fn set_event_defaults(event: &mut Fields, version: ObjectVersion) {
 }
 
 /// Adds label tags to the reports whose labels differ from the event's.
-fn label_reports(event: &mut Fields, markings: &EventLabels) {
+fn add_label_tags_to_reports(event: &mut Fields, markings: &EventLabels) {
     for report in members_mut(event, "EventReport") {
         let Some(labels) = uuid_of(report).and_then(|uuid| markings.find_labels_by_uuid(&uuid)) else { continue };
         if labels.tags != markings.container().tags {

@@ -23,7 +23,7 @@ impl ServedEvent {
 
     /// Whether this portion holds an attribute or report that is not deleted.
     pub fn has_live_content(&self) -> bool {
-        self.is_all_deleted() == Some(false)
+        self.are_attributes_and_reports_deleted() == Some(false)
     }
 
     /// Adds a comment attribute that says "everything was deleted" to a [fully deleted](Self::is_over) event. A
@@ -69,12 +69,13 @@ impl ServedEvent {
 
     /// Whether the event has content and all of it is deleted. Stops at the first portion with live content.
     pub fn is_over(portions: impl IntoIterator<Item = impl Borrow<Self>>) -> bool {
-        let mut portions = portions.into_iter().filter_map(|portion| portion.borrow().is_all_deleted()).peekable();
+        let mut portions =
+            portions.into_iter().filter_map(|portion| portion.borrow().are_attributes_and_reports_deleted()).peekable();
         portions.peek().is_some() && portions.all(|is_deleted| is_deleted)
     }
 
     /// Whether all attributes and reports in this part of the event are deleted; `None` if it has none.
-    fn is_all_deleted(&self) -> Option<bool> {
+    fn are_attributes_and_reports_deleted(&self) -> Option<bool> {
         let is_deleted = |element: &Fields| is_true(element.get("deleted"));
         let attributes =
             self.attributes().map(|(object, attribute)| is_deleted(attribute) || object.is_some_and(is_deleted));

@@ -24,7 +24,7 @@ pub(super) fn tighten_markings_from_parts(
     let mut event = container.clone();
     for unit in units.of_kind(UnitKind::Other).chain(units.of_kind(UnitKind::Tag)) {
         // Skip a part that is marked just like the event, or that MISP does not forward with its element.
-        if unit.marking == *container || !is_forwarded_part(&unit) {
+        if unit.marking == *container || !is_forwarded_text_or_tag(&unit) {
             continue;
         }
 
@@ -51,7 +51,7 @@ pub(super) fn tighten_markings_from_parts(
 /// Fields that the detectors move out of their unit.
 const TEXTS: [&str; 7] = ["info", "comment", "Orgc", "description", "content", "name", "note"];
 
-fn is_forwarded_part(unit: &Unit) -> bool {
+fn is_forwarded_text_or_tag(unit: &Unit) -> bool {
     if unit.kind != UnitKind::Tag {
         let is_of_event = |name: &str| matches!(name, "info" | "Orgc");
         let name = unit.type_name.as_str();

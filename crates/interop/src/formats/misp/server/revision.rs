@@ -107,7 +107,7 @@ impl Revision {
         out.write_opening_bracket('{');
 
         // Copy the fields that stay, then write the updated ones.
-        for (name, value) in element.fields().filter(|(name, _)| !self.is_updated(key, name)) {
+        for (name, value) in element.fields().filter(|(name, _)| !self.has_update_for_field(key, name)) {
             self.write_revised_field(key, name, value, out);
         }
         if let Some(fields) = self.updated.get(&key) {
@@ -136,14 +136,17 @@ impl Revision {
     fn write_new_lists(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
         let (own_kind, _) = key;
         for &kind in own_kind.child_kinds() {
-            if self.has_additions(key, kind) && element.get(kind.key()).is_none() && !self.is_updated(key, kind.key()) {
+            if self.has_additions(key, kind)
+                && element.get(kind.key()).is_none()
+                && !self.has_update_for_field(key, kind.key())
+            {
                 out.write_key(kind.key());
                 self.write_revised_list(kind, None, self.list_additions(key), out);
             }
         }
     }
 
-    fn is_updated(&self, element: ElementKey, field: &str) -> bool {
+    fn has_update_for_field(&self, element: ElementKey, field: &str) -> bool {
         self.updated.get(&element).is_some_and(|fields| fields.contains_key(field))
     }
 

@@ -50,9 +50,10 @@ impl SightingReport {
         let request = request.get("Sighting").and_then(Value::as_object).unwrap_or(request);
         let subject = read_subject(request, attribute)?;
         let seen = read_time(request, now).ok_or_else(|| CriteriaError::Time("timestamp".to_owned()))?;
-        let kind = parse_sighting_kind(&read_trimmed(request, "type")).ok_or(CriteriaError::Number("type"))?;
-        let source = sanitise_source(&read_trimmed(request, "source"));
-        Ok(Self { subject, seen: clamp_time(kind, seen, now), kind, source })
+        let kind =
+            parse_sighting_kind(&read_trimmed_text_field(request, "type")).ok_or(CriteriaError::Number("type"))?;
+        let source = sanitise_source(&read_trimmed_text_field(request, "source"));
+        Ok(Self { subject, seen: clamp_to_now_unless_expiry(kind, seen, now), kind, source })
     }
 }
 
@@ -62,7 +63,7 @@ fn read_subject(request: &Fields, attribute_in_url: &str) -> Result<SightingRepo
     if let Some(Value::Array(list)) = request.get("values") {
         values.extend(list.iter().filter_map(Value::as_str).filter(|value| !value.is_empty()).map(str::to_owned));
     }
-    let single_value = read_trimmed(request, "value");
+    let single_value = read_trimmed_text_field(request, "value");
     if !single_value.is_empty() {
         values.push(single_value);
     }
@@ -70,7 +71,8 @@ fn read_subject(request: &Fields, attribute_in_url: &str) -> Result<SightingRepo
         return Err(CriteriaError::TooMany);
     }
 
-    let names = [attribute_in_url.to_owned(), read_trimmed(request, "uuid"), read_trimmed(request, "id")];
+    let names =
+        [attribute_in_url.to_owned(), read_trimmed_text_field(request, "uuid"), read_trimmed_text_field(request, "id")];
     match names.iter().find(|name| !name.is_empty()) {
         Some(name) => EventName::parse(name).map(SightingReportSubject::Attribute).ok_or(CriteriaError::Number("id")),
         None if values.is_empty() => Err(CriteriaError::NoSubject),
@@ -80,8 +82,8 @@ fn read_subject(request: &Fields, attribute_in_url: &str) -> Result<SightingRepo
 
 /// Reads `date` with `time`, or else `timestamp`, and defaults to `now`. Returns `None` if the time is invalid.
 fn read_time(request: &Fields, now: u64) -> Option<u64> {
-    let date = read_trimmed(request, "date");
-    let time = read_trimmed(request, "time");
+    let date = read_trimmed_text_field(request, "date");
+    let time = read_trimmed_text_field(request, "time");
     if !date.is_empty() && !time.is_empty() {
         return timestamps::parse_day_and_time(&date, &time);
     }
@@ -92,12 +94,12 @@ fn read_time(request: &Fields, now: u64) -> Option<u64> {
     }
 }
 
-fn read_trimmed(request: &Fields, key: &str) -> String {
+fn read_trimmed_text_field(request: &Fields, key: &str) -> String {
     scalar_to_string(request.get(key)).trim().to_owned()
 }
 
 /// Clamps the time to `now`, except for an expiry, which may be in the future.
-fn clamp_time(kind: SightingKind, stated: u64, now: u64) -> UnixSeconds {
+fn clamp_to_now_unless_expiry(kind: SightingKind, stated: u64, now: u64) -> UnixSeconds {
     UnixSeconds(stated.min(if kind == SightingKind::Expired { u32::MAX.into() } else { now }))
 }
 
@@ -126,7 +128,7 @@ pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json:
             uuid: ObjectUuid::parse_hyphenated(&pushed.uuid.0).ok()?,
             event,
             attribute: ObjectUuid::parse_hyphenated(&pushed.attribute_uuid.0).ok()?,
-            seen: clamp_time(kind, pushed.date_sighting.0.parse().ok()?, now),
+            seen: clamp_to_now_unless_expiry(kind, pushed.date_sighting.0.parse().ok()?, now),
             kind,
         };
         Some((sighting, sanitise_source(&pushed.source.0)))

@@ -41,7 +41,12 @@ pub struct EventMember<'a> {
 
 impl<'a> EventMember<'a> {
     fn from_value(list: ElementList, member: &Value<'a>) -> Self {
-        Self { list, names_target: AttackTargets::object_names_target(member), uuid: uuid_of(member), text: member.raw }
+        Self {
+            list,
+            names_target: AttackTargets::object_references_attack_target(member),
+            uuid: uuid_of(member),
+            text: member.raw,
+        }
     }
 }
 

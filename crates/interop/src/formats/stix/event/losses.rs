@@ -20,7 +20,7 @@ const WITHOUT_PLACE: [(&str, &str); 9] = [
 ];
 
 impl StixObjectWriter<'_> {
-    pub(super) fn record_losses(&mut self, element: &Fields) {
+    pub(super) fn record_unconvertible_fields(&mut self, element: &Fields) {
         let is_there = |key: &str| match element.get(key) {
             Some(Value::Array(members)) => !members.is_empty(),
             Some(Value::String(text)) => !text.is_empty(),

@@ -72,7 +72,7 @@ impl EventConverter {
         let mut writer = StixObjectWriter::new(portion);
         members(portion.fields(), "Attribute").for_each(|attribute| writer.write_attribute(attribute));
         portion.objects().for_each(|object| writer.write_grouping(object));
-        writer.record_losses(portion.fields());
+        writer.record_unconvertible_fields(portion.fields());
         let own = writer.add_marking_definitions(portion.container_marking());
         self.references.add(&writer.objects, &own);
         self.losses.append(&mut writer.losses);
@@ -187,7 +187,7 @@ impl<'e> StixObjectWriter<'e> {
         references.add(self.objects.get(first_member..).unwrap_or_default(), &own);
         references.write_references_or_creator(&mut grouping, &self.creator);
         self.objects.push(grouping.into());
-        self.record_losses(element);
+        self.record_unconvertible_fields(element);
     }
 
     fn write_attribute(&mut self, attribute: &Fields) {
@@ -206,7 +206,7 @@ impl<'e> StixObjectWriter<'e> {
             (None, Some(observable)) => self.write_observed_data(attribute, observable),
             (None, None) => self.write_custom_attribute(attribute),
         }
-        self.record_losses(attribute);
+        self.record_unconvertible_fields(attribute);
     }
 
     fn write_indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {

@@ -14,14 +14,14 @@ pub enum IndexedMarkingClass {
 }
 
 /// Whether another object or a review may still relax a marking.
-pub(super) fn is_provisional(marking: &Marking) -> bool {
+pub(super) fn is_marking_provisional(marking: &Marking) -> bool {
     marking.tlp_is_default || marking.held.is_some() || marking.identifier_role == Some(IdentifierRole::Unknown)
 }
 
 impl IndexedMarkingClass {
     /// The class of a marking.
     pub fn of(marking: &Marking) -> Self {
-        if is_provisional(marking) {
+        if is_marking_provisional(marking) {
             return Self::Open;
         }
         let pap = marking.pap.min(Pap::Amber);
@@ -40,7 +40,7 @@ impl IndexedMarkingClass {
     }
 
     /// Whether a marking of this class may be stricter in some respect than one of the other.
-    pub(super) fn may_tighten(self, other: Self) -> bool {
+    pub(super) fn may_be_stricter_than(self, other: Self) -> bool {
         self > other || (other >= Self::Limited && self > Self::Plain(Tlp::Clear))
     }
 

@@ -8,7 +8,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
-use super::class::is_provisional;
+use super::class::is_marking_provisional;
 use super::node::{hash_field, is_extracted_value_unit, original_fields, rebuild_object_json};
 use super::scope::{IgnoredParts, InheritanceScope};
 use super::{Graph, Link, Node};
@@ -77,12 +77,12 @@ impl<'g> MarkingContext<'g> {
 
     /// Whether trusted stored documents found under this index key must be passed to [`Self::observe`].
     pub fn compares(&self, link: Link) -> bool {
-        self.scope.is_relevant_link(link)
+        self.scope.may_link_reveal_wider_release(link)
     }
 
     /// Records the least strict marking that a trusted document gives an id. Call for all of them before adding objects.
     pub fn observe(&mut self, graph: &Graph, link: Link) {
-        if self.scope.is_relevant_link(link) {
+        if self.scope.may_link_reveal_wider_release(link) {
             self.scope.record_least_restrictive_marking(graph, link);
         }
     }
@@ -129,7 +129,7 @@ impl<'g> MarkingContext<'g> {
             self.add_property_markings(node, units_of_node(), trust);
         }
 
-        self.update_corrections(node, trust);
+        self.update_corrected_indicator_set(node, trust);
         if !can_affect_markings(node, trust) {
             return;
         }
@@ -144,7 +144,7 @@ impl<'g> MarkingContext<'g> {
         // Keep the values of a restricted object, so that detectors notice if the document repeats them.
         let is_trusted_limit = trust == StoredObjectTrust::Trusted && floor.is_some();
         if is_trusted_limit && !is_superseded && node.marking_class().is_restricted() {
-            self.restricted.extend(units_of_node().filter(can_have_values));
+            self.restricted.extend(units_of_node().filter(is_neither_tag_nor_reference));
         }
 
         // Add the object as JSON. If it cannot be rebuilt, fall back to its id, version and marking.
@@ -162,7 +162,7 @@ impl<'g> MarkingContext<'g> {
     }
 
     /// Updates which of the document's indicators count as corrected. A foreign object corrects none.
-    fn update_corrections(&mut self, node: &Node, trust: StoredObjectTrust) {
+    fn update_corrected_indicator_set(&mut self, node: &Node, trust: StoredObjectTrust) {
         match trust {
             StoredObjectTrust::Trusted => self.record_corrected_indicators(node),
             StoredObjectTrust::Foreign => {}
@@ -189,7 +189,7 @@ impl<'g> MarkingContext<'g> {
         } else {
             self.own.referrers.contains_key(&node.uuid)
         };
-        if is_provisional(&node.marking) && !is_upstream {
+        if is_marking_provisional(&node.marking) && !is_upstream {
             return None;
         }
         Some(node.marking.clone())
@@ -213,8 +213,9 @@ impl<'g> MarkingContext<'g> {
 
     fn add_property_markings(&mut self, node: &Node, units: impl Iterator<Item = Unit>, trust: StoredObjectTrust) {
         let is_relevant = |unit: &Unit| trust == StoredObjectTrust::Previous || unit.type_name != REFERENCE;
-        for unit in
-            units.filter(|unit| unit.marking != node.marking && !is_provisional(&unit.marking)).filter(is_relevant)
+        for unit in units
+            .filter(|unit| unit.marking != node.marking && !is_marking_provisional(&unit.marking))
+            .filter(is_relevant)
         {
             for field in original_fields(&unit) {
                 let known = self
@@ -332,11 +333,11 @@ fn can_affect_markings(node: &Node, trust: StoredObjectTrust) -> bool {
     match trust {
         StoredObjectTrust::Trusted => true,
         StoredObjectTrust::Foreign => node.is_definition() || node.is_explicitly_restricted() || node.victim.is_some(),
-        StoredObjectTrust::Previous => node.is_explicitly_restricted() && !is_provisional(&node.marking),
+        StoredObjectTrust::Previous => node.is_explicitly_restricted() && !is_marking_provisional(&node.marking),
     }
 }
 
-fn can_have_values(unit: &Unit) -> bool {
+fn is_neither_tag_nor_reference(unit: &Unit) -> bool {
     unit.kind != UnitKind::Tag && unit.type_name != REFERENCE
 }
 

@@ -9,7 +9,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 
-use super::class::{IndexedMarkingClass, is_provisional};
+use super::class::{IndexedMarkingClass, is_marking_provisional};
 use super::{Graph, Node};
 use crate::formats::stix::lattice::{add_limits, restricting_tlp, with_normalised_destroy_by};
 
@@ -83,7 +83,7 @@ impl Link {
 
     /// The links to the versions of an object that may tighten a reference of this class, received ones included.
     fn list_possibly_stricter_versions(id: ObjectUuid, reference: IndexedMarkingClass) -> impl Iterator<Item = Self> {
-        let stricter = IndexedMarkingClass::all().filter(move |class| class.may_tighten(reference));
+        let stricter = IndexedMarkingClass::all().filter(move |class| class.may_be_stricter_than(reference));
         stricter.map(Relation::Has).chain([Relation::Received]).map(move |relation| Self { id, relation })
     }
 }
@@ -130,7 +130,7 @@ impl Graph {
         match link.relation {
             Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => {
                 let own = self.versions(&link.id).map(|node| IndexedMarkingClass::of(&node.marking)).min();
-                class.may_tighten(own.unwrap_or(IndexedMarkingClass::Plain(Tlp::Clear)))
+                class.may_be_stricter_than(own.unwrap_or(IndexedMarkingClass::Plain(Tlp::Clear)))
             }
             Relation::Received => true,
             Relation::Targets => false,
@@ -251,7 +251,7 @@ impl Node {
         if !self.references.contains_key(&other.uuid) || !other.can_inherit_marking() {
             return false;
         }
-        if is_provisional(&other.marking) {
+        if is_marking_provisional(&other.marking) {
             return true;
         }
         if self.governed_ids.contains(&other.uuid) {
@@ -266,12 +266,13 @@ impl Node {
 
 /// The classes whose markings one of `class` may change: provisional ones, and those that may be weaker.
 fn list_affected_classes(class: IndexedMarkingClass) -> impl Iterator<Item = IndexedMarkingClass> {
-    IndexedMarkingClass::all().filter(move |other| *other == IndexedMarkingClass::Open || class.may_tighten(*other))
+    IndexedMarkingClass::all()
+        .filter(move |other| *other == IndexedMarkingClass::Open || class.may_be_stricter_than(*other))
 }
 
 /// Whether `source` is stricter than `target` in some respect, or is final while `target` is provisional.
 fn is_stricter_or_finalises_target(source: &Marking, target: &Marking) -> bool {
-    !target.at_least_as_strict_as(source) || (is_provisional(target) && !is_provisional(source))
+    !target.at_least_as_strict_as(source) || (is_marking_provisional(target) && !is_marking_provisional(source))
 }
 
 #[cfg(test)]

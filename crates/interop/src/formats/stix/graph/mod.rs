@@ -58,7 +58,7 @@ impl Graph {
     pub fn of(units: &Units) -> Self {
         let mut graph = Self::default();
         for (number, unit) in units.iter().enumerate() {
-            let Some(step) = find_object_step(&unit) else {
+            let Some(step) = find_owning_object_path_step(&unit) else {
                 // The unit belongs to the bundle itself, not to one of its objects.
                 let mut properties = unit.attributes.iter().filter_map(|field| keys(field).next());
                 graph.has_bundle_marking |= properties.any(|key| key.contains("marking") || key == "labels");
@@ -142,7 +142,10 @@ impl Graph {
 
     /// The document's ids, excluding definitions and identities, which unrelated documents share.
     pub fn content_ids(&self) -> BTreeSet<ObjectUuid> {
-        self.nodes().filter(|node| restate::is_content_id(&node.id)).map(|node| node.uuid).collect()
+        self.nodes()
+            .filter(|node| restate::is_neither_identity_nor_definition(&node.id))
+            .map(|node| node.uuid)
+            .collect()
     }
 
     /// Whether another document has the same objects in the same order, however they are marked and cut into units.
@@ -163,7 +166,7 @@ impl Graph {
     }
 
     fn find_node_for_unit(&self, unit: &Unit) -> Option<&Node> {
-        self.nodes.get(*self.members.get(find_object_step(unit)?)?)
+        self.nodes.get(*self.members.get(find_owning_object_path_step(unit)?)?)
     }
 }
 
@@ -174,7 +177,7 @@ pub fn compare(before: &Units, after: &Units) -> MarkingChange {
     let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
         Some(new) if new == old => MarkingChange::None,
         // An explicit label that replaces a default or a pending review counts as a relaxation.
-        Some(new) if old.at_least_as_strict_as(new) || class::is_provisional(old) && new.tlp <= old.tlp => {
+        Some(new) if old.at_least_as_strict_as(new) || class::is_marking_provisional(old) && new.tlp <= old.tlp => {
             MarkingChange::Wider
         }
         _ => MarkingChange::Stricter,
@@ -216,7 +219,7 @@ fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
 }
 
 /// The member of `objects` that a unit belongs to.
-fn find_object_step(unit: &Unit) -> Option<&PathStep> {
+fn find_owning_object_path_step(unit: &Unit) -> Option<&PathStep> {
     match unit.attributes.first()?.path.as_slice() {
         [PathStep::Key(list), member, _, ..] if list == OBJECTS => Some(member),
         _ => None,

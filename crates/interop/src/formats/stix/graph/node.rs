@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
 use super::IndexedMarkingClass;
-use super::class::is_provisional;
+use super::class::is_marking_provisional;
 use crate::formats::stix::definition::tlp_marking_ref;
 use crate::formats::stix::document::OBJECTS;
 use crate::formats::stix::references::for_each_id;
@@ -271,7 +271,7 @@ impl Node {
 
     /// Whether the object's marking depends on the objects that refer to it.
     pub(super) fn can_inherit_marking(&self) -> bool {
-        !self.has_producer_tlp() || is_provisional(&self.marking)
+        !self.has_producer_tlp() || is_marking_provisional(&self.marking)
     }
 
     /// Whether it is explicitly restricted, rather than just unlabelled.

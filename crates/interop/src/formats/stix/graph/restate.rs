@@ -45,7 +45,10 @@ pub fn identities(native: &[u8]) -> Result<Vec<BundleIdentity>, ParseError> {
     for value in json::parse_sequence(native)? {
         let value = value?;
         let document = StixDocument::from_json(&value)?;
-        let ids = document.objects().filter_map(|object| read_text(&object, "id")).filter(|id| is_content_id(id));
+        let ids = document
+            .objects()
+            .filter_map(|object| read_text(&object, "id"))
+            .filter(|id| is_neither_identity_nor_definition(id));
         let content = ids.filter_map(|id| Some(split_id(&id)?.1)).collect();
         all.push(BundleIdentity { uuid: document.read_header(NO_SECRET).uuid, content });
     }
@@ -192,12 +195,12 @@ pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeS
     let document = StixDocument::from_json(&value).ok()?;
     let header = Some(document.read_header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
 
-    let positions = find_positions_resembling_labelled(&document, &header.labelled);
+    let positions = find_other_objects_sharing_label(&document, &header.labelled);
     (!positions.is_empty()).then_some((header.uuid, ObjectVersion(header.version?), positions))
 }
 
 /// Finds the objects outside `labelled` whose last marking is the same TLP definition as that of one inside it.
-fn find_positions_resembling_labelled(document: &StixDocument<'_, '_>, labelled: &BTreeSet<String>) -> BTreeSet<u32> {
+fn find_other_objects_sharing_label(document: &StixDocument<'_, '_>, labelled: &BTreeSet<String>) -> BTreeSet<u32> {
     let mut labels = BTreeSet::new();
     let mut others = Vec::new();
     for (position, object) in (0..).zip(document.objects()) {
@@ -213,6 +216,6 @@ fn find_positions_resembling_labelled(document: &StixDocument<'_, '_>, labelled:
     others.into_iter().filter(|(_, last)| labels.contains(last)).map(|(at, _)| at).collect()
 }
 
-pub(super) fn is_content_id(id: &str) -> bool {
+pub(super) fn is_neither_identity_nor_definition(id: &str) -> bool {
     !id.starts_with("identity--") && !id.contains("-definition--")
 }

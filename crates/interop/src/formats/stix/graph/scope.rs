@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
-use super::class::is_provisional;
+use super::class::is_marking_provisional;
 use super::index::ReferenceRoles;
 use super::node::ExplicitMarking;
 use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
@@ -88,7 +88,7 @@ impl Graph {
     }
 
     /// Whether unrelated documents are expected to repeat an object.
-    pub(super) fn is_reusable(&self, node: &Node) -> bool {
+    pub(super) fn is_background_knowledge_or_creator(&self, node: &Node) -> bool {
         node.is_background_knowledge() || self.roles().creators.contains(&node.uuid)
     }
 
@@ -120,7 +120,7 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// Whether stored documents found under this index key are relevant to [`Self::record_least_restrictive_marking`].
-    pub(super) fn is_relevant_link(&self, link: Link) -> bool {
+    pub(super) fn may_link_reveal_wider_release(&self, link: Link) -> bool {
         let roles = self.own.roles();
         match (link.relation, self.own.versions(&link.id).next()) {
             (Relation::Has(_), None) => !roles.translated.contains(&link.id),
@@ -137,7 +137,7 @@ impl<'g> InheritanceScope<'g> {
         let releases = |node: &&Node| {
             own.is_none_or(|own| {
                 node.is_report_like_container() && (own.is_background_knowledge() || node.creator == Some(link.id))
-            }) && !is_provisional(&node.marking)
+            }) && !is_marking_provisional(&node.marking)
                 && node.marking.groups.is_none()
         };
         let rank = |marking: &Marking| (marking.tlp, IndexedMarkingClass::of(marking));
@@ -162,21 +162,21 @@ impl<'g> InheritanceScope<'g> {
         let references = BTreeSet::from_iter(
             node.references.keys().copied().filter(|id| self.should_ignore_reference(graph, node, id)),
         );
-        let is_needed = references.is_empty() || self.is_related_apart_from(node, &references);
+        let is_needed = references.is_empty() || self.is_linked_without_ignored_references(node, &references);
         is_needed.then_some(IgnoredParts { marking: false, references })
     }
 
     /// Whether another copy of one of the document's objects is stricter than it states, for reasons that do not apply here.
     fn should_ignore_stored_marking(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
         // A stored relationship may be strict only because of its source or target, so it is treated like a reusable object.
-        let is_reusable = graph.is_reusable(node) || node.type_name() == "relationship";
+        let is_reusable = graph.is_background_knowledge_or_creator(node) || node.type_name() == "relationship";
         let is_independent = is_reusable && self.own.independent_ids().contains(&node.uuid);
         let is_reassessed = self.is_reassessing && !graph.has_bundle_marking && !node.is_definition();
         (is_independent || is_reassessed) && graph.is_raised(node, units)
     }
 
     /// Whether a stored object still concerns the document without its references to the `ignored` ids.
-    fn is_related_apart_from(&self, node: &Node, ignored: &BTreeSet<ObjectUuid>) -> bool {
+    fn is_linked_without_ignored_references(&self, node: &Node, ignored: &BTreeSet<ObjectUuid>) -> bool {
         node.is_definition()
             || self.own.referrers.contains_key(&node.uuid)
             || node.references.keys().any(|id| self.own.versions.contains_key(id) && !ignored.contains(id))
@@ -238,7 +238,7 @@ impl<'g> InheritanceScope<'g> {
         let roles = self.own.roles();
         // A reference applies to the copy in its own document. If there is none, it applies to all copies except reusable ones.
         (has_copy && roles.independent.contains(id))
-            || (roles.reported.contains(id) && own.is_labelled() && self.own.is_reusable(own))
+            || (roles.reported.contains(id) && own.is_labelled() && self.own.is_background_knowledge_or_creator(own))
             || self.is_released_more_widely(id, node)
     }
 

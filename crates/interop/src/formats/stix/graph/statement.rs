@@ -37,7 +37,7 @@ impl Graph {
     /// Whether a copy has all of its marking from other objects or from the publisher.
     pub(super) fn has_only_inherited_marking(&self, node: &Node, units: &Units) -> bool {
         // A bundle's marking is explicit for its content, but not for reusable objects that all bundles repeat.
-        let is_marked_by_bundle = self.has_bundle_marking && !self.is_reusable(node);
+        let is_marked_by_bundle = self.has_bundle_marking && !self.is_background_knowledge_or_creator(node);
         let is_victim =
             node.marking.identifier_role == Some(IdentifierRole::Victim) && node.type_name() != "relationship";
         !node.is_definition()

@@ -60,7 +60,10 @@ impl<'a> AccountImporter<'a> {
             names: HashMap::new(),
             listed: BTreeMap::new(),
         };
-        edit.index().all().filter(|account| account.is_constituent()).for_each(|account| plan.index_names(account));
+        edit.index()
+            .all()
+            .filter(|account| account.is_constituent())
+            .for_each(|account| plan.index_account_and_organisation_names(account));
         plan
     }
 
@@ -74,7 +77,7 @@ impl<'a> AccountImporter<'a> {
         Ok(self.build_report(edit.index()))
     }
 
-    fn index_names(&mut self, account: &Account) {
+    fn index_account_and_organisation_names(&mut self, account: &Account) {
         let Organisation { uuid, name, .. } = &account.organisation;
         self.organisations.entry(name_key(name)).or_default().insert(*uuid);
         self.names.entry((*uuid, name_key(&account.name))).or_default().insert(account.id);
@@ -96,7 +99,7 @@ impl<'a> AccountImporter<'a> {
         }
 
         transaction.validate_and_upsert(account.clone()).map_err(row_error)?;
-        self.index_names(&account);
+        self.index_account_and_organisation_names(&account);
 
         let organisation = account.organisation.uuid;
         let listed = ImportedAccountState { line: row.line, organisation, assets: BTreeSet::new(), key };
@@ -349,7 +352,7 @@ impl<'a> AccountImporter<'a> {
 
         // We went through the accounts by id. Show them in the order of the spreadsheet.
         report.accounts.sort_unstable_by_key(|account| account.line);
-        report.products = rank_products(new_products);
+        report.products = rank_products_by_account_count(new_products);
         report
     }
 
@@ -395,7 +398,7 @@ fn count_key_and_missing_assets(report: &mut ImportReport, account: &Account, li
 }
 
 /// Lists the products by their number of accounts, highest first.
-fn rank_products(counts: BTreeMap<&str, usize>) -> Vec<String> {
+fn rank_products_by_account_count(counts: BTreeMap<&str, usize>) -> Vec<String> {
     let mut products = Vec::from_iter(counts);
     products.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
     products.into_iter().map(|(text, _)| text.to_owned()).collect()

@@ -70,14 +70,14 @@ async fn key_rotation_is_followed() {
 
     online.answer(StatusCode::OK, key_set(&[&old, &new]));
     assert!(!is_accepted(&tokens, &new).await, "whoever names unknown keys makes the hub ask each time");
-    tokens.key_cache.advance(RETRY_INTERVAL);
+    tokens.key_cache.backdate_refresh_times(RETRY_INTERVAL);
     assert!(is_accepted(&tokens, &new).await && is_accepted(&tokens, &old).await);
 
     // A key is revoked, and no token with an unknown key id triggers a refresh.
     online.answer(StatusCode::OK, key_set(&[&new, &newest]));
-    tokens.key_cache.advance(RETRY_INTERVAL);
+    tokens.key_cache.backdate_refresh_times(RETRY_INTERVAL);
     assert!(is_accepted(&tokens, &old).await);
-    tokens.key_cache.advance(FRESH_FOR);
+    tokens.key_cache.backdate_refresh_times(FRESH_FOR);
     assert!(!is_accepted(&tokens, &old).await && is_accepted(&tokens, &newest).await);
 }
 
@@ -89,7 +89,7 @@ async fn stale_keys_are_used_for_a_day_while_the_provider_is_down() {
     assert!(is_accepted(&tokens, &provider).await);
     drop(online);
     for (span, expected) in [(FRESH_FOR, true), (STALE_MAX - 2 * FRESH_FOR, true), (FRESH_FOR, false)] {
-        tokens.key_cache.advance(span);
+        tokens.key_cache.backdate_refresh_times(span);
         assert_eq!(is_accepted(&tokens, &provider).await, expected, "{span:?}");
     }
 }
@@ -114,7 +114,7 @@ async fn an_invalid_response_leaves_the_keys_unchanged() {
         let tokens = online.tokens();
         assert!(is_accepted(&tokens, &known).await);
         online.answer(status, body);
-        tokens.key_cache.advance(FRESH_FOR + Duration::from_secs(1));
+        tokens.key_cache.backdate_refresh_times(FRESH_FOR + Duration::from_secs(1));
         assert!(!is_accepted(&tokens, &other).await && is_accepted(&tokens, &known).await, "{what}");
         assert!(!is_accepted(&online.tokens(), &other).await, "{what}");
     }

@@ -11,7 +11,7 @@ use crate::order::PublishParameters;
 use crate::publish::api::submit::{PublishMode, ReleaseRequest};
 use crate::publish::hold::queue;
 use crate::publish::release::dispatch;
-use crate::publish::{MarkingAnswers, OwnershipClaim, plan_as_marked};
+use crate::publish::{MarkingAnswers, OwnershipClaim, plan_already_marked_object};
 use crate::review;
 use crate::startup::fixture::settled_counters;
 use crate::withdrawal::{Class, LocalWithdrawalRequest};
@@ -104,7 +104,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.publish(&[victim], None).await;
     hubs.origin.pass(60);
-    block_in_place(|| queue::release_due(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| queue::release_due_held_publishes(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&indicator]);
     assert!(!hubs.has_text("Zq1", true));
@@ -113,7 +113,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     let bundle = hubs.bundle(&[later(&indicator, RED), SET.indicator(4, GREEN, "other.example.org")]);
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.origin.pass(60);
-    block_in_place(|| queue::release_due(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| queue::release_due_held_publishes(&hubs.origin.services.publisher)).unwrap();
     hubs.until(|hubs| !hubs.has_text("open.example.org", false)).await;
 }
 
@@ -161,7 +161,7 @@ async fn one_answer_settles_a_marking_for_what_waits_and_what_comes_later() {
         &StixFormat.parse_one(document.as_bytes()).unwrap().warnings,
     );
     answers.save(&publisher).unwrap();
-    block_in_place(|| answers.release_waiting(&publisher, &ObjectUuid([0; 16]))).unwrap();
+    block_in_place(|| answers.publish_documents_awaiting_answers(&publisher, &ObjectUuid([0; 16]))).unwrap();
     drop(publisher);
     assert_eq!(hubs.open_cases(), 0);
 
@@ -214,7 +214,7 @@ async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_aft
     assert!(!hubs.has_text("waiting.example.org", true));
 
     hubs.origin.pass(60);
-    block_in_place(|| queue::release_due(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| queue::release_due_held_publishes(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&waiting, &other]);
 }
@@ -230,9 +230,12 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
         // Release 0.2.0 did not look for signs of restriction, and shared all custom properties.
         let publisher = hubs.origin.services.publisher.clone();
         let order = PublishParameters { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
-        let (native, order) =
-            publisher.run_intake(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
-        let planned = plan_as_marked(&publisher, StixFormat.parse_one(&native).unwrap(), &order).unwrap().remove(0);
+        let (native, order) = publisher
+            .normalise_document_and_pin_inputs(file.clone().into_bytes(), Default::default(), None, order)
+            .await
+            .unwrap();
+        let planned =
+            plan_already_marked_object(&publisher, StixFormat.parse_one(&native).unwrap(), &order).unwrap().remove(0);
         let stored = planned.plan.version.0;
         // Block the background task, which would not re-mark a document stored before the upgrade.
         let locked = publisher.related.marking_locks.lock([planned.plan.object].into());
@@ -240,8 +243,10 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
         hubs.replicate();
         assert!(hubs.has_text("Zq1", false));
 
-        let (native, order) =
-            publisher.run_intake(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
+        let (native, order) = publisher
+            .normalise_document_and_pin_inputs(file.clone().into_bytes(), Default::default(), None, order)
+            .await
+            .unwrap();
         let native = native.into();
         let terms = PublishMode::Order(order);
         let request = ReleaseRequest { native, mode: terms, publisher: None, hold_s: None, store_unreleased: false };

@@ -5,9 +5,9 @@ const TIMESTAMP: &str = "1795302750";
 fn conformed(mut event: Value) -> Value {
     let fields = event.as_object_mut().unwrap();
     fields.entry("timestamp").or_insert_with(|| TIMESTAMP.into());
-    conform_event(fields);
+    repair_event_for_clients(fields);
     let once = event.clone();
-    conform_event(event.as_object_mut().unwrap());
+    repair_event_for_clients(event.as_object_mut().unwrap());
     assert_eq!(event, once, "a second pass changes it");
     event
 }

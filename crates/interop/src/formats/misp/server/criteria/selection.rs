@@ -74,7 +74,7 @@ impl IndexSelection {
 
     /// Events that may have this tag.
     pub fn with_tag(name: &str) -> Self {
-        features_for_tag(&name.trim().to_lowercase()).map(Self::any_of).unwrap_or_default()
+        index_keys_for_tag(&name.trim().to_lowercase()).map(Self::any_of).unwrap_or_default()
     }
 }
 
@@ -86,11 +86,11 @@ impl SearchCriteria {
         let [first, second] = &attribute.parts;
 
         let required = [
-            collect_required_feature_sets(&[&event.id, &event.uuid], features_for_event_name),
-            collect_required_feature_sets(&[&attribute.uuid], features_for_element_uuid),
-            collect_required_feature_sets(&[&attribute.value, first, second], features_for_value),
-            collect_required_feature_sets(&[&event.tags, &event.all_tags, &attribute.tags], features_for_tag),
-            collect_required_feature_sets(&[&attribute.type_name, &attribute.object_name], features_for_type),
+            collect_required_feature_sets(&[&event.id, &event.uuid], index_keys_for_event_name),
+            collect_required_feature_sets(&[&attribute.uuid], index_keys_for_element_uuid),
+            collect_required_feature_sets(&[&attribute.value, first, second], index_keys_for_value),
+            collect_required_feature_sets(&[&event.tags, &event.all_tags, &attribute.tags], index_keys_for_tag),
+            collect_required_feature_sets(&[&attribute.type_name, &attribute.object_name], index_keys_for_type),
         ];
 
         // All three filters must hold, so the latest start applies.
@@ -111,8 +111,8 @@ impl SearchCriteria {
             alternatives.iter().map(|term| features(term)).collect::<Option<Vec<_>>>().map(|each| each.concat())
         };
         let by_value =
-            [&self.attribute.value, first, second].into_iter().find_map(|filter| named(filter, features_for_value));
-        by_value.or_else(|| named(&self.attribute.uuid, features_for_element_uuid))
+            [&self.attribute.value, first, second].into_iter().find_map(|filter| named(filter, index_keys_for_value));
+        by_value.or_else(|| named(&self.attribute.uuid, index_keys_for_element_uuid))
     }
 
     /// Whether a published event passes the `published`, `timestamp` and `publish_timestamp` filters.
@@ -166,11 +166,11 @@ fn is_derived_uuid(uuid: &ObjectUuid) -> bool {
 
 // These functions map a term to features, one of which every matching event has. `None` means that the index cannot help.
 
-fn features_for_event_name(term: &str) -> Option<Vec<IndexFeature>> {
+fn index_keys_for_event_name(term: &str) -> Option<Vec<IndexFeature>> {
     Some(EventName::parse(term).map(IndexFeature::Element).into_iter().collect())
 }
 
-fn features_for_element_uuid(term: &str) -> Option<Vec<IndexFeature>> {
+fn index_keys_for_element_uuid(term: &str) -> Option<Vec<IndexFeature>> {
     match ObjectUuid::parse_hyphenated(term) {
         Ok(uuid) if is_derived_uuid(&uuid) => None,
         Ok(uuid) => Some(vec![IndexFeature::Element(EventName::Uuid(uuid))]),
@@ -178,11 +178,11 @@ fn features_for_element_uuid(term: &str) -> Option<Vec<IndexFeature>> {
     }
 }
 
-fn features_for_value(term: &str) -> Option<Vec<IndexFeature>> {
+fn index_keys_for_value(term: &str) -> Option<Vec<IndexFeature>> {
     Some(vec![IndexFeature::Value(term.to_owned())])
 }
 
-fn features_for_tag(term: &str) -> Option<Vec<IndexFeature>> {
+fn index_keys_for_tag(term: &str) -> Option<Vec<IndexFeature>> {
     // AMBER+STRICT and RED cannot use the index: they are also served in place of restrictions that MISP cannot express.
     if let Some(tlp) =
         [Tlp::Clear, Tlp::Green, Tlp::Amber].into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(term))
@@ -195,7 +195,7 @@ fn features_for_tag(term: &str) -> Option<Vec<IndexFeature>> {
     (!may_be_id && !may_be_written).then(|| vec![IndexFeature::Tag(term.to_owned())])
 }
 
-fn features_for_type(term: &str) -> Option<Vec<IndexFeature>> {
+fn index_keys_for_type(term: &str) -> Option<Vec<IndexFeature>> {
     if SERVED_ONLY_TYPES.contains(&term) {
         return None;
     }

@@ -27,11 +27,11 @@ impl EventMerger {
             self.out.write_text_field("timestamp", &self.now.to_string());
         }
 
-        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !survives_update(key)) {
+        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !is_field_kept_on_update(key)) {
             self.new_elements.write_field_completing_elements(key, value, &mut self.out);
         }
 
-        for (key, value) in old.fields().filter(|(key, _)| survives_update(key)) {
+        for (key, value) in old.fields().filter(|(key, _)| is_field_kept_on_update(key)) {
             self.out.write_key(key);
             match new.get(key) {
                 Some(sent) if key == DISTRIBUTION => self.out.write_value(choose_stricter_distribution(value, sent)),
@@ -96,7 +96,7 @@ fn index_by_uuid<'v, 'a>(members: &'v [Value<'a>]) -> HashMap<ObjectUuid, &'v Va
 }
 
 /// Whether a hidden element's field survives an update.
-fn survives_update(key: &str) -> bool {
+fn is_field_kept_on_update(key: &str) -> bool {
     key == DISTRIBUTION || GROUP.contains(&key) || TAG_KEYS.contains(&key) || is_element_list(key)
 }
 

@@ -11,7 +11,7 @@ use crate::formats::misp::server::{
 use crate::{Format, ParsedObject};
 
 fn portions(view: &VerifiedView, room: usize) -> EventPortions {
-    let plan = PortionPlan::with_budget(view, room).unwrap();
+    let plan = PortionPlan::plan_within_byte_budget(view, room).unwrap();
     with_context(|context| EventPortions::from_plan(view.clone(), plan, context)).unwrap()
 }
 
@@ -62,7 +62,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
 fn check_next_versions(view: &VerifiedView, whole: &ServedEvent, place: &str) {
     let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap();
     let document = MispFormat.rebuild(view).unwrap();
-    let stored = PackedEvent::from_plan(view, &PortionPlan::with_budget(view, 1).unwrap()).unwrap();
+    let stored = PackedEvent::from_plan(view, &PortionPlan::plan_within_byte_budget(view, 1).unwrap()).unwrap();
     let event_of = |document: Value| document.get("Event").cloned().unwrap_or(document);
     assert_eq!(event_of(json(&stored.document())), event_of(json(&document)), "{place}");
 
