@@ -16,6 +16,7 @@
 //!
 //! # Invariants
 //! - The leaves are durable before a copy is hidden, so a crash or a restore is repaired from the log or the journal.
+//! - Above a daily limit (`mass_limit.rs`), copies are hidden, but their destruction waits for a person.
 //! - Repeating a withdrawal logs nothing, unless its class is stronger.
 //! - Only this hub and its auditor can read the reason. A directly delivered (TLP:RED) view is withdrawn by a private leaf,
 //!   which only its recipients recognise.

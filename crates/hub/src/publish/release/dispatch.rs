@@ -12,7 +12,8 @@
 //!    - if it has an unknown retention class, or a retention tag on only part of an object;
 //!    - if an input that the caller names (an object that this one is derived from) is unknown, withdrawn or marked more strictly,
 //!      or there are too many;
-//!    - if a saved plan no longer gives the same result;
+//!    - if a saved plan no longer gives the same result (a held STIX document without approvers may follow the markings
+//!      of its related objects, while roster and policy are unchanged);
 //!    - if this hub is not in the roster, or the policy that the roster names is not in force.
 //! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
 //!    those withdrawals wait for the operator's confirmation, but only where every holder gets the successor. The publish
@@ -27,7 +28,8 @@
 //!    - if the log accepts nothing;
 //!    - if it has recipients, and releases are stopped or the roster lists this hub as suspended, removed or left (one
 //!      officer's temporary suspension only delays delivery);
-//!    - if the roster or the policy has changed since planning, or a recipient was blocked.
+//!    - if the roster or the policy has changed since planning, or a recipient was blocked. After a change of members,
+//!      a single object without a saved plan is first planned again, up to three times.
 //!
 //! # Invariants
 //!
