@@ -168,7 +168,7 @@ impl ReadOnlyDatabaseView for ReplicaView {
         self.lag().is_some_and(|lag| lag <= LAG_MAX)
     }
 
-    fn refused_writes(&self) -> u64 {
+    fn refused_write_count(&self) -> u64 {
         self.replica.refused_writes()
     }
 

@@ -96,11 +96,11 @@ impl Timestamper {
 }
 
 impl HubFeature for Timestamper {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         vec![self.handle.status()]
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             connector::run_connectors_until_stopped(vec![(self.handle.clone(), Self::clone(&self))], stop).await
         })
@@ -112,7 +112,7 @@ impl Connector for Timestamper {
     /// when its entries existed. What is stamped is the newest checkpoint, the log's signed size and root hash. The
     /// result tells the scheduler when to run again: after the usual interval (`Idle`), after a given delay, or
     /// with back-off.
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         let interval_s = self.authority.every;
         let is_first_step = !self.has_started;
         self.has_started = true;

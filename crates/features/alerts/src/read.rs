@@ -22,7 +22,7 @@ const OPEN_REPORTS_MAX: usize = 50;
 struct CachedAlert(Alert);
 
 impl Memo for CachedAlert {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         serde_json::to_vec(&self.0).map_or(0, |text| 2 * text.len())
     }
 }

@@ -58,7 +58,7 @@ impl HubFeature for AlertService {
         control::build_router(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(stop.run_until_cancelled_owned(self.run_background_tasks()).map(drop))
     }
 }

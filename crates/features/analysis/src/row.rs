@@ -188,7 +188,7 @@ impl ObjectRowHeading {
 }
 
 impl Memo for ObjectRowHeading {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         let tags: usize = self.tags.iter().map(|tag| size_of::<String>() + tag.len()).sum();
         self.title.len() + self.organisation.len() + tags
     }

@@ -217,7 +217,7 @@ impl AttachmentService {
 }
 
 impl HubFeature for AttachmentService {
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         async move {
             let _stops_uploads = self.uploads.stop.clone().drop_guard();
             let network = self.context.network.clone();

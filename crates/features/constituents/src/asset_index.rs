@@ -82,7 +82,7 @@ impl HostSortKey {
 }
 
 impl Memo for ObjectAssetIndex {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -92,7 +92,7 @@ fn build_router() -> OpenApiRouter<Arc<ConcernService>> {
 }
 
 impl HubFeature for ConcernService {
-    fn extracts(&self) -> Vec<Extractor> {
+    fn extractors(&self) -> Vec<Extractor> {
         vec![Extractor::new::<HostsExtract>()]
     }
 

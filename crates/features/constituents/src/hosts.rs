@@ -64,7 +64,7 @@ impl Extract for HostsExtract {
     type Row = HostRow;
 
     /// Sightings and benign lists also mention assets, but should not cause notifications.
-    fn covers(media_type: &str) -> bool {
+    fn covers_media_type(media_type: &str) -> bool {
         [INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE].contains(&media_type)
     }
 

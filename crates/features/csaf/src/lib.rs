@@ -52,11 +52,11 @@ impl HubFeature for CsafGateway {
         routes::build_public_routes(self.provider.config.public).with_state(self.provider.clone())
     }
 
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.fetchers.iter().map(|fetcher| fetcher.handle.status()).collect()
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let fetchers: Vec<_> = self.fetchers.iter().map(|fetcher| (fetcher.handle.clone(), fetcher.clone())).collect();
         Box::pin(connector::run_connectors_until_stopped(fetchers, stop))
     }

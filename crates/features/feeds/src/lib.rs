@@ -84,15 +84,15 @@ impl HubFeature for FeedsGateway {
         control::routes(self.block_lists.clone())
     }
 
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.connectors.iter().map(|connector| connector.handle.status()).collect()
     }
 
-    fn extracts(&self) -> Vec<Extractor> {
+    fn extractors(&self) -> Vec<Extractor> {
         vec![Extractor::new::<blocklist::BlockListExtract>()]
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let connectors = Vec::from_iter(self.connectors.iter().map(|list| (list.handle.clone(), list.clone())));
         Box::pin(async move {
             let pruning = cresset_tasks::spawn(self.block_lists.clone().prune_feeds());

@@ -67,7 +67,7 @@ impl RuleFileVariants {
 }
 
 impl Memo for RuleFileVariants {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.0.iter().map(|(_, file)| size_of::<(usize, CheckedFile)>() + file.bytes()).sum()
     }
 }

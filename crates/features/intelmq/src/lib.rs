@@ -75,7 +75,11 @@ impl GatewayData for IntelMqGateway {
         &[Dataset::IntelMqSpool]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         self.releaser.search_or_erase_events(needle, visit)
     }
 }
@@ -87,7 +91,7 @@ impl HubFeature for IntelMqGateway {
             .merge(build_collector_routes().with_state(self.context.clone()))
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             // Check for shutdown only between batches.
             while !stop.is_cancelled() {

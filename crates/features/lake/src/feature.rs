@@ -12,7 +12,7 @@ use crate::job::{LakeConnector, LakeJob};
 use crate::service::LakeService;
 
 impl HubFeature for LakeService {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
     }
 
@@ -20,7 +20,7 @@ impl HubFeature for LakeService {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let updates = |job: &Arc<LakeJob>| (job.handle.clone(), LakeConnector { job: job.clone(), stop: stop.clone() });
         let jobs = connector::run_connectors_until_stopped(self.jobs.iter().map(updates).collect(), stop.clone());
         Box::pin(async move {

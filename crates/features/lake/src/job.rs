@@ -61,7 +61,7 @@ pub(crate) struct LakeConnector {
 }
 
 impl Connector for LakeConnector {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match block_in_place(|| self.job.update_lake(&self.stop)) {
             Ok(()) => Ok(StepProgress::Idle),
             Err(LakeError::Outdated) => Ok(StepProgress::Postponed(RESTART_PAUSE)),

@@ -40,7 +40,7 @@ enum MatchingTask {
 }
 
 impl Connector for MatchingTask {
-    async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match self {
             Self::Offer(matching) => match block_in_place(|| matching.refresh_or_destroy_offer(false)) {
                 Ok(offered) => {
@@ -58,7 +58,7 @@ impl Connector for MatchingTask {
 }
 
 impl HubFeature for MatchingService {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         let mut targets = Vec::new();
         if self.config.is_some() {
             targets.push(self.offer_health.status());
@@ -81,7 +81,7 @@ impl HubFeature for MatchingService {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let tasks = vec![
                 (self.offer_health.clone(), MatchingTask::Offer(self.clone())),
@@ -101,7 +101,11 @@ impl GatewayData for MatchingService {
         &[Dataset::MatchingSecrets]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         for query in self.records.load_with_prefix::<SentQuery>("")? {
             let Some(question) = self.load_plaintext(&query)? else { continue };
             let contains_needle = needle.is_in_text(&question.reason)

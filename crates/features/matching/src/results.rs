@@ -19,7 +19,7 @@ use crate::views::{HolderState, HolderView, OfferMetadata, QueryView, RevealedVa
 const WAIT_S_MAX: u64 = 300;
 
 impl Memo for OfferMetadata {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         0
     }
 }

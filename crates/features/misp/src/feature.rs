@@ -18,7 +18,7 @@ use crate::reader::IndexExtract;
 use crate::{api, control, erasure};
 
 impl HubFeature for MispGateway {
-    fn extracts(&self) -> Vec<Extractor> {
+    fn extractors(&self) -> Vec<Extractor> {
         vec![Extractor::new::<IndexExtract>()]
     }
 
@@ -39,7 +39,7 @@ impl HubFeature for MispGateway {
         Ok(own.account == account.id || own.authors().contains(&account.id) || reader.can_see(object)?)
     }
 
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.connectors.all().map(|connector| connector.health()).collect()
     }
 
@@ -47,7 +47,7 @@ impl HubFeature for MispGateway {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let clearing = self.follower.follow_removals(|removals| {
                 erasure::erase_data_of_removed_versions(self.event_service(), &self.storage, removals)

@@ -131,7 +131,11 @@ impl GatewayData for MispGateway {
         &[Dataset::MispConnectors, Dataset::MispContributions, Dataset::MispLocalTags]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         erasure::search_or_erase_subject_data(self.event_service(), needle, visit)?;
         self.connectors.all().try_for_each(|connector| connector.search_or_erase_subject_data(needle, visit))
     }

@@ -20,7 +20,7 @@ pub(crate) struct NumericIds {
 struct IdsRegisteredFlag(AtomicBool);
 
 impl Memo for IdsRegisteredFlag {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         0
     }
 }

@@ -15,7 +15,11 @@ impl GatewayData for Notifier {
 
     /// Visits each stored watch list that contains `needle`, and removes the matching values if `visit` returns
     /// true.
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         for slot in &self.channels {
             let name = &slot.configured.name;
             let Some(stored) = self.overrides.get_json::<SubscriptionOverride>(name)? else { continue };

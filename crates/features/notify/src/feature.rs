@@ -13,7 +13,7 @@ use crate::service::Notifier;
 use crate::{collect, control, pages};
 
 impl HubFeature for Notifier {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
     }
 
@@ -29,7 +29,7 @@ impl HubFeature for Notifier {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             if let Err(error) = block_in_place(|| self.purge_removed_channels()) {
                 tracing::warn!(%error, "cannot delete the state of removed notification channels");

@@ -26,7 +26,7 @@ pub(crate) struct OutboxSender {
 }
 
 impl Connector for OutboxSender {
-    async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, connector::ConnectorFailure> {
+    async fn run_sync_step(&mut self, trigger: StepTrigger) -> Result<StepProgress, connector::ConnectorFailure> {
         self.send_next(trigger).await.map_err(DeliveryError::into_connector_failure)
     }
 }

@@ -28,7 +28,7 @@ impl HubFeature for ProposalService {
         &[pages::PROPOSALS]
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let work = join(self.network.serve_proposals(self.clone()), peers::run_peer_exchanges(self.clone()));
             stop.run_until_cancelled(work).await;

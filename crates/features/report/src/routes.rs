@@ -48,7 +48,7 @@ impl ReportService {
 }
 
 impl HubFeature for ReportService {
-    fn extracts(&self) -> Vec<Extractor> {
+    fn extractors(&self) -> Vec<Extractor> {
         vec![Extractor::new::<ActivityExtract>()]
     }
 
@@ -72,7 +72,7 @@ impl HubFeature for ReportService {
         control::routes(self.context.clone(), self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(
             stop.run_until_cancelled_owned(async move {
                 tokio::join!(self.activity.keep_tallies_updated(), self.run_draft_purge_loop())
@@ -87,7 +87,11 @@ impl GatewayData for ReportService {
         &[Dataset::ReportDraft]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         self.draft.search_or_erase_lines(needle, visit)
     }
 }

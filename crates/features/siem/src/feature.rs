@@ -11,7 +11,7 @@ use crate::control;
 use crate::gateway::SiemGateway;
 
 impl HubFeature for SiemGateway {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.entries.iter().map(|(_, status)| status.handle.status()).collect()
     }
 
@@ -19,7 +19,7 @@ impl HubFeature for SiemGateway {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move { connector::run_connectors_until_stopped(self.create_streams(), stop).await })
     }
 }

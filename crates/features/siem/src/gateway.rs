@@ -38,7 +38,11 @@ impl SiemGateway {
 
 impl GatewayData for SiemGateway {
     /// Streams store no content.
-    fn search(&self, _: &SubjectValueMatcher, _: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        _: &SubjectValueMatcher,
+        _: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         Ok(())
     }
 

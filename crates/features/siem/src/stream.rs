@@ -88,7 +88,7 @@ impl SiemBatch {
 }
 
 impl Connector for SiemStream {
-    async fn step(&mut self, _: StepTrigger) -> Result<connector::StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<connector::StepProgress, ConnectorFailure> {
         let has_more = self.sync_next_page().await.map_err(|error| error.to_connector_failure())?;
         Ok(if has_more { connector::StepProgress::More } else { connector::StepProgress::Idle })
     }

@@ -21,7 +21,7 @@ impl HubFeature for TaxiiGateway {
         Some(api::ERROR_FORMAT)
     }
 
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.pollers.iter().map(|poller| poller.handle.status()).collect()
     }
 
@@ -29,7 +29,7 @@ impl HubFeature for TaxiiGateway {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let pollers: Vec<_> =
             self.pollers.iter().map(|poller| (poller.handle.clone(), ScheduledPoller(poller.clone()))).collect();
         Box::pin(async move {

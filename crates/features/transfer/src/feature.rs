@@ -12,7 +12,7 @@ use crate::service::TransferService;
 use crate::{control, pages};
 
 impl HubFeature for TransferService {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.imports.iter().map(|job| job.handle.status()).chain(self.exports.connector_statuses()).collect()
     }
 
@@ -28,7 +28,7 @@ impl HubFeature for TransferService {
         control::routes(self)
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let polls =
             |job: &Arc<ImportJob>| (job.handle.clone(), ImportConnector { job: job.clone(), stop: stop.clone() });
         let imports = connector::run_connectors_until_stopped(self.imports.iter().map(polls).collect(), stop.clone());

@@ -22,7 +22,7 @@ impl TimedAttributes {
 }
 
 impl Memo for TimedAttributes {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         size_of_val(&*self.0)
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct VictimFilter {
 }
 
 impl Memo for VictimIndex {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.victims.bytes() + size_of_val(&*self.classes)
     }
 }

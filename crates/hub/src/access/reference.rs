@@ -11,7 +11,7 @@ use super::reader::Reader;
 struct CatalogueMark;
 
 impl Memo for CatalogueMark {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         0
     }
 }

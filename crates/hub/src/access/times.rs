@@ -38,7 +38,7 @@ impl ObjectTimes {
 }
 
 impl Memo for StatedDates {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         0
     }
 }

@@ -65,7 +65,7 @@ struct ObjectReports {
 }
 
 impl Memo for ObjectReports {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         let texts: usize = self.by_value.iter().map(|(value, ..)| value.len()).sum();
         size_of_val(&*self.by_value) + texts + self.source.heap_bytes()
     }

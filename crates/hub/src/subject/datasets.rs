@@ -118,7 +118,11 @@ impl GatewayData for BenignValueService {
         &[Dataset::BenignEntries]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         let mut chosen = Vec::new();
         for entry in self.find_entries_with_value(needle) {
             let item =

@@ -352,7 +352,11 @@ impl GatewayData for SubmissionQueue {
     }
 
     /// Shows `visit` each submission that contains a data subject's value, and erases the value if `visit` says so.
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         for (number, submission) in self.list_pending()? {
             let document = self.stored.read_document(number)?.filter(|document| needle.is_in_document(document));
             let is_in_title = needle.is_in_text(&submission.title);

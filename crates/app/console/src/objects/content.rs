@@ -72,7 +72,7 @@ pub(super) struct ExploitationNote {
 }
 
 impl Memo for ObjectOverview {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.outline.memory_bytes() + self.advisory.as_ref().map_or(0, Advisory::memory_bytes)
     }
 }

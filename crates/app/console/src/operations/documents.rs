@@ -40,7 +40,7 @@ pub(super) struct PendingObjectSummary {
 }
 
 impl Memo for PendingObjectSummary {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.title.len()
     }
 }

@@ -132,7 +132,12 @@ impl OperatorServices {
 }
 
 impl ReportPlanner for OperatorServices {
-    fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError> {
+    fn plan_report_release(
+        &self,
+        reader: &Reader<'_>,
+        document: Vec<u8>,
+        report: Report,
+    ) -> Result<String, ServiceError> {
         let source = DocumentSource::Derived { document, inputs: report.inputs };
         Ok(PendingKind::Plan.path(self.releases.create_and_store_plan(reader, source, ReleaseOptions::default())?))
     }

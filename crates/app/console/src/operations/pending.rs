@@ -112,7 +112,11 @@ impl GatewayData for PendingPlans {
         &[Dataset::ConsolePlans]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         for plan in self.list() {
             if needle.is_in_document(&plan.input.document) && visit(SubjectDataItem::new("plan", plan.id, None))? {
                 self.remove(plan.id);

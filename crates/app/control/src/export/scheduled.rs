@@ -218,11 +218,11 @@ fn build_write_error(path: &Path, error: &io::Error) -> ServiceError {
 }
 
 impl HubFeature for ScheduledExport {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         vec![self.handle.status()]
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             connector::run_connectors_until_stopped(vec![(self.handle.clone(), Self::clone(&self))], stop).await
         })
@@ -230,7 +230,7 @@ impl HubFeature for ScheduledExport {
 }
 
 impl Connector for ScheduledExport {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if !std::mem::replace(&mut self.has_started, true) {
             return Ok(StepProgress::Postponed(Duration::from_secs(self.config.every.min(START_DELAY_S))));
         }

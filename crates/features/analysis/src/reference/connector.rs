@@ -35,7 +35,7 @@ pub(super) struct ReferenceConnector {
 }
 
 impl Connector for ReferenceConnector {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match self.config.parse_location().map_err(Problem::new)? {
             SourceLocation::File(path) => self.loaded = Some(block_in_place(|| self.import_file_if_changed(path))?),
             SourceLocation::Download(url) => self.download_and_import(&url).await?,

@@ -56,7 +56,7 @@ impl ReferenceGateway {
 }
 
 impl HubFeature for ReferenceGateway {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.connectors.iter().map(|puller| puller.handle.status()).collect()
     }
 
@@ -64,7 +64,7 @@ impl HubFeature for ReferenceGateway {
         control::build_router(self.catalogues.clone())
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let pullers: Vec<_> = self.connectors.iter().map(|puller| (puller.handle.clone(), puller.clone())).collect();
         Box::pin(cresset_gateway::connector::run_connectors_until_stopped(pullers, stop))
     }

@@ -159,7 +159,11 @@ impl GatewayData for SavedSearches {
         &[Dataset::SavedSearches]
     }
 
-    fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         self.searches.visit_matches_and_erase_chosen(needle, visit)
     }
 }

@@ -38,7 +38,7 @@ const OUTAGES_PER_CHECK: usize = 8;
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Connector for CsafFetcher {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if self.publisher.check_ready().is_err() {
             return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }

@@ -36,7 +36,7 @@ pub(super) struct SignedAdvisory {
 }
 
 impl Memo for SignedAdvisory {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         let Advisory { namespace, id, title, .. } = &self.advisory;
         [namespace, id, title, &self.sha256, &self.sha512, &self.signature].iter().map(|text| text.len()).sum()
     }

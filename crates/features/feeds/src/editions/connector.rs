@@ -37,7 +37,7 @@ impl Connector for ListConnector {
     /// Polls a list of indicators at a URL, such as a public list of botnet addresses. If it has changed, publishes
     /// it as the next edition, a full copy that replaces the previous one. `Idle` tells the scheduler that nothing
     /// is left to do until the next poll.
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         // Public servers limit downloads, so do not spend one on an edition that cannot go out.
         self.publisher.check_ready().map_err(|reason| Problem::new(format!("the hub cannot publish: {reason}")))?;
         let query = self.config.to_publish_query();

@@ -28,7 +28,7 @@ pub(super) fn create_handle(hub: &HubInfo, config: &ConnectorConfig) -> Connecto
 }
 
 impl runner::Connector for ScheduledSync {
-    async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if trigger == StepTrigger::Schedule {
             return self.0.run_round().await.map(|()| StepProgress::Idle);
         }

@@ -23,7 +23,7 @@ pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this U
 struct DraftIndexEntry(PackedEntry);
 
 impl Memo for DraftIndexEntry {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.0.bytes()
     }
 }

@@ -28,7 +28,7 @@ impl Extract for IndexExtract {
     const USES_ALL_UNITS: bool = true;
     type Row = IndexPart;
 
-    fn covers(media_type: &str) -> bool {
+    fn covers_media_type(media_type: &str) -> bool {
         media_type != SIGHTINGS_MEDIA_TYPE
     }
 

@@ -88,7 +88,7 @@ impl Extract for ActivityExtract {
     const IS_SCANNED: bool = true;
     type Row = ActivityRow;
 
-    fn covers(media_type: &str) -> bool {
+    fn covers_media_type(media_type: &str) -> bool {
         category(media_type) == FormatCategory::Content
     }
 

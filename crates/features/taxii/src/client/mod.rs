@@ -127,7 +127,7 @@ pub struct Poller {
 pub(crate) struct ScheduledPoller(pub(crate) Arc<Poller>);
 
 impl Connector for ScheduledPoller {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if self.0.publisher.check_ready().is_err() {
             return Ok(StepProgress::Postponed(NOT_READY_PAUSE));
         }

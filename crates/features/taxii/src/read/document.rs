@@ -119,7 +119,7 @@ impl StixDocumentView {
 }
 
 impl Memo for StixDocumentView {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -72,7 +72,7 @@ struct TransientExportState {
 pub(super) struct ExportConnector(pub(super) Arc<ExportJob>);
 
 impl Connector for ExportConnector {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         let permit = self.0.context.access.acquire_permit(ReadLane::Bulk).await.map_err(Problem::new)?;
         block_in_place(|| self.0.export_and_update_status(permit))
     }

@@ -64,11 +64,11 @@ impl TransferExporter {
 }
 
 impl HubFeature for TransferExporter {
-    fn targets(&self) -> Vec<TargetStatus> {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
         self.jobs.iter().map(|job| job.handle.status()).collect()
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let steps = self.jobs.iter().map(|job| (job.handle.clone(), ExportConnector(job.clone())));
         Box::pin(connector::run_connectors_until_stopped(steps.collect(), stop))
     }
@@ -76,7 +76,11 @@ impl HubFeature for TransferExporter {
 
 impl GatewayData for TransferExporter {
     /// There is no personal data to find: the ledger has no content, and the files are encrypted to the receiver.
-    fn search(&self, _: &SubjectValueMatcher, _: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
+    fn search_and_erase_selected(
+        &self,
+        _: &SubjectValueMatcher,
+        _: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
         Ok(())
     }
 

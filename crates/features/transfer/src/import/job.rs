@@ -85,7 +85,7 @@ pub(crate) struct ImportConnector {
 }
 
 impl Connector for ImportConnector {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         Ok(block_in_place(|| self.job.poll_and_import_files(&self.stop))?)
     }
 }

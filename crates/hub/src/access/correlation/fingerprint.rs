@@ -57,7 +57,7 @@ pub(super) struct FeatureFingerprint {
 }
 
 impl Memo for FeatureFingerprint {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         let ObjectNames { title, tags, stated } = &self.names;
         let tags: usize = tags.iter().map(|tag| size_of_val(tag) + tag.len()).sum();
         let stated: usize = stated.iter().map(|name| size_of_val(name) + name.name.len() + name.key().len()).sum();

@@ -34,7 +34,7 @@ pub struct Extracted<R> {
 struct RedactedRows<E>(EncodedRows, PhantomData<fn() -> E>);
 
 impl<E: Extract> Memo for RedactedRows<E> {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.0.bytes.capacity()
     }
 }

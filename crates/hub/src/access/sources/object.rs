@@ -40,7 +40,7 @@ pub struct ObjectSource {
 }
 
 impl Memo for ObjectSource {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         size_of::<Self>() + size_of_val(&*self.values)
     }
 }

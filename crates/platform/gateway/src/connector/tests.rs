@@ -117,7 +117,7 @@ struct Scripted {
 }
 
 impl Connector for Scripted {
-    async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         self.seen.send(self.handle.status()).unwrap();
         match self.script.next() {
             Some(outcome) => outcome.expect("a scripted panic"),

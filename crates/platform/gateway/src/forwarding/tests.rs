@@ -35,7 +35,7 @@ impl ReadOnlyDatabaseView for TestView {
         !self.is_behind.load(Ordering::SeqCst)
     }
 
-    fn refused_writes(&self) -> u64 {
+    fn refused_write_count(&self) -> u64 {
         self.refused.load(Ordering::SeqCst)
     }
 

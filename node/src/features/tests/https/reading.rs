@@ -43,7 +43,7 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
 async fn what_is_cached_of_an_erased_object_is_dropped() {
     struct Derived;
     impl Memo for Derived {
-        fn bytes(&self) -> usize {
+        fn heap_bytes(&self) -> usize {
             0
         }
     }

@@ -28,7 +28,7 @@ const BANK: &str = "203.0.113.9";
 struct Values(String);
 
 impl Memo for Values {
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         self.0.len()
     }
 }
