@@ -140,6 +140,6 @@ impl DetailPage {
     /// The time between the sender becoming aware of the incident and `time`.
     fn format_time_since_awareness(&self, time: impl text::TemplateInteger) -> Option<String> {
         let aware_at = self.entry.alert.as_ref()?.aware_at?;
-        Some(text::format_duration(time.whole().saturating_sub(aware_at)))
+        Some(text::format_duration(time.to_u64().saturating_sub(aware_at)))
     }
 }

@@ -101,8 +101,8 @@ impl Trends {
 impl PeriodTotal {
     pub(super) fn format_change(&self, days: impl text::TemplateInteger) -> String {
         match self.before {
-            0 => format!("None in the {} days before", days.whole()),
-            before => format!("{} on the {} days before", text::format_percent_change(self.now, before), days.whole()),
+            0 => format!("None in the {} days before", days.to_u64()),
+            before => format!("{} on the {} days before", text::format_percent_change(self.now, before), days.to_u64()),
         }
     }
 }
