@@ -18,6 +18,8 @@ const ONLY_GREEN: &str = r#"@id("only-green") @words("only TLP:GREEN is taken")
 forbid (principal, action == Action::"admit", resource) when { resource.tlp != "GREEN" && resource.tlp != "CLEAR" };"#;
 /// How long hubs take to close a time slot, and to back up its openings.
 const SLOT_END: Duration = Duration::from_secs(30);
+/// Longer than a hub collects sightings before it publishes them.
+const SIGHTINGS_DELAY: Duration = Duration::from_secs(15);
 
 /// Begins a disturbance, an outage or an operator's action, in the test that compares real hubs with a model of
 /// what they should serve. The test goes on publishing while it lasts. The origin is Austria (AT), and the
@@ -69,6 +71,9 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     match disturbance {
         StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.start_stopped_hub(member as usize)?,
         RestoreOrigin | RestoreRecipient => {
+            // A hub publishes sightings by itself, some seconds later. They must not fall into the next slot.
+            hubs.clock.wait_until_idle(SIGHTINGS_DELAY)?;
+
             // Let the ten-minute slot end first, at which the hub backs up its private log records at its peers.
             advance_clock_to_slot_end(hubs)?;
             destroy_and_restore_hub(hubs, member)?;
