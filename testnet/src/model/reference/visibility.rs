@@ -31,7 +31,7 @@ impl ObjectState {
             return Visibility::MustNot;
         }
         if !situation.can_receive_from_origin(reader.member) {
-            return self.decide_visibility_while_disconnected(marker, situation);
+            return self.decide_visibility_while_disconnected(marker, reader, situation);
         }
 
         let (content, _) = self.markers[&marker];
@@ -46,7 +46,18 @@ impl ObjectState {
     }
 
     /// A hub that is cut off may be out of date, but must not have new values from an origin that it has blocked.
-    fn decide_visibility_while_disconnected(&self, marker: Marker, situation: &Situation) -> Visibility {
+    fn decide_visibility_while_disconnected(
+        &self,
+        marker: Marker,
+        reader: Reader,
+        situation: &Situation,
+    ) -> Visibility {
+        // The partner is not blocked, so a search finds what its notes and case entries quote.
+        let mut shared_texts = self.texts.iter().filter(|(text, _)| self.markers[*text].0 != Content::Comment);
+        if reader.finds_leftovers && shared_texts.any(|(_, text)| text.quoted == Some(marker)) {
+            return Visibility::May;
+        }
+
         let (content, created_at) = self.markers[&marker];
         let is_new_value = content == Content::Value && created_at > situation.since;
         let is_from_blocked_hub =
