@@ -66,7 +66,7 @@ impl NextVersion {
 
         // Mark and plan it like a new document, addressed like the stored one.
         let parameters = build_next_parameters(service, uuid, (current, version))?;
-        let planned = mark_document_and_plan_release(lookup, &native, &parameters)?;
+        let planned = apply_markings_and_plan_object(lookup, &native, &parameters)?;
 
         // Note whether it became stricter or wider, and whether a reviewer has decided to keep parts at this hub.
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
@@ -110,7 +110,7 @@ impl NextVersion {
 }
 
 /// Marks one STIX document against what `lookup` finds, and plans its release.
-fn mark_document_and_plan_release(
+fn apply_markings_and_plan_object(
     lookup: &mut StixLookup<'_>,
     native: &[u8],
     parameters: &PublishParameters,
