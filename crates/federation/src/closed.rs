@@ -26,9 +26,9 @@ pub(crate) struct DraftObject {
 /// A Transfer record, to be logged as a PRIVATE leaf with a random binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedTransferRecord {
-    /// Bytes of a [`TransferShare`].
+    /// Bytes of a `TransferShare`.
     pub share: Vec<u8>,
-    /// Bytes of a [`TransferAudit`].
+    /// Bytes of a `TransferAudit`.
     pub audit: Vec<u8>,
 }
 

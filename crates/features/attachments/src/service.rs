@@ -27,7 +27,7 @@ use crate::serve::AttachmentServer;
 use crate::status::{Attachment, AttachmentMetrics, AttachmentSelection, ContentAvailability, ContentDamage};
 use crate::upload::UploadService;
 
-/// The attachment service. A process must have only one, and must [run](HubFeature::run) it to fetch, serve and erase content.
+/// The attachment service. A process must have only one, and must [run](HubFeature::run_background_work) it to fetch, serve and erase content.
 ///
 /// Every method blocks. An attachment that is absent, withdrawn or hidden from the reader is
 /// [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process, calls fail as

@@ -128,7 +128,7 @@ impl AccessService {
     }
 
     /// The version that first contained all of this one's content; see
-    /// [`Catalog::find_first_version_with_content`](crate::catalog::Catalog::first_version_with_content).
+    /// [`Catalog::find_first_version_with_content`](crate::catalog::Catalog::find_first_version_with_content).
     pub fn first_version_with_content(&self, handle: &ObjectHandle) -> Result<ObjectVersion, StoreError> {
         handle
             .record

@@ -1,6 +1,6 @@
 //! Ingest: opens, checks, admits and stores envelopes whose leaves are under a verified checkpoint.
 //!
-//! Start reading at [`receive_envelopes`], whose file lists the steps and what is refused.
+//! Start reading at `receive_envelopes`, whose file lists the steps and what is refused.
 
 mod admit;
 mod batch;

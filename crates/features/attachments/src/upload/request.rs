@@ -76,7 +76,7 @@ pub struct UploadStatus {
 pub struct FinishUploadOptions {
     /// The SHA-256 that the client expects, in hexadecimal. On a mismatch the upload is deleted.
     pub sha256: Option<String>,
-    /// A plan file from [`UploadService::plan_release`](super::UploadService::plan). The release follows this plan exactly and uses its approvals.
+    /// A plan file from [`UploadService::plan_release`](super::UploadService::plan_release). The release follows this plan exactly and uses its approvals.
     pub plan: Option<Vec<u8>>,
 }
 

@@ -38,7 +38,7 @@ pub struct TransferExporter {
 }
 
 impl TransferExporter {
-    /// Nothing is written until [`HubFeature::run`]. An invalid section is reported as a failing target and never stops the hub.
+    /// Nothing is written until [`HubFeature::run_background_work`]. An invalid section is reported as a failing target and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[ExportConfig]) -> Self {
         let job = |(position, config)| {
             Arc::new(ExportJob::new(context, log, config, configs.get(..position).unwrap_or_default()))
